@@ -1,8 +1,10 @@
 //! The sizes and ages of a server's snapshots and log files, from which `paddock history` and `paddock undo` rebuild earlier states.
 
 use std::fs::Metadata;
+use std::ops::Deref;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use super::error::StorageError;
@@ -24,11 +26,44 @@ pub(super) struct HistoryFile {
     pub(super) written: SystemTime,
 }
 
-/// A server's snapshots and log files, each sorted oldest first.
+/// Files of one kind, oldest first. An idle server clones them and adds them up every second, so neither visits each file.
+#[derive(Clone, Default)]
+pub(super) struct FileSeries {
+    files: Arc<[HistoryFile]>,
+    /// For each file, its size plus that of all later files.
+    sums: Arc<[i64]>,
+    /// What the newest file has gained since it was listed.
+    growth: i64,
+}
+
+impl FileSeries {
+    fn new(files: &[HistoryFile]) -> Self {
+        let mut sums = Vec::from_iter(files.iter().map(|file| file.bytes));
+        for index in (1..sums.len()).rev() {
+            sums[index - 1] += sums[index];
+        }
+        Self { files: files.into(), sums: sums.into(), growth: 0 }
+    }
+
+    fn bytes_from(&self, index: usize) -> i64 {
+        self.sums.get(index).map_or(0, |bytes| bytes + self.growth)
+    }
+}
+
+impl Deref for FileSeries {
+    type Target = [HistoryFile];
+
+    fn deref(&self) -> &[HistoryFile] {
+        &self.files
+    }
+}
+
+/// A server's snapshots and log files.
 #[derive(Clone, Default)]
 pub(crate) struct KeptHistory {
-    pub(super) snapshots: Vec<HistoryFile>,
-    pub(super) logs: Vec<HistoryFile>,
+    pub(super) snapshots: FileSeries,
+    logs: FileSeries,
+    newest_log: Option<PathBuf>,
 }
 
 fn file(zxid: Zxid, metadata: &Metadata) -> Option<HistoryFile> {
@@ -37,18 +72,29 @@ fn file(zxid: Zxid, metadata: &Metadata) -> Option<HistoryFile> {
 }
 
 impl KeptHistory {
+    pub(super) fn new(snapshots: &[HistoryFile], logs: &[HistoryFile]) -> Self {
+        Self { snapshots: FileSeries::new(snapshots), logs: FileSeries::new(logs), newest_log: None }
+    }
+
     /// Lists the snapshots and log files without reading them. Skips files that a concurrent purge removes.
     pub(crate) fn list(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path) -> Result<Self, StorageError> {
         let found = |dir: &Path, zxid, name: &str| file(zxid, &dir.join(name).metadata().ok()?);
-        Ok(Self {
-            snapshots: list_snapshots(fs, snap_dir)?.iter().rev().filter_map(|name| found(snap_dir, name.zxid, &name.name)).collect(),
-            logs: list_logs(fs, log_dir)?.iter().filter_map(|(zxid, name)| found(log_dir, *zxid, name)).collect(),
-        })
+        let snapshots =
+            Vec::from_iter(list_snapshots(fs, snap_dir)?.iter().rev().filter_map(|name| found(snap_dir, name.zxid, &name.name)));
+        let names = list_logs(fs, log_dir)?;
+        let logs = Vec::from_iter(names.iter().filter_map(|(zxid, name)| found(log_dir, *zxid, name)));
+        Ok(Self { newest_log: names.last().map(|(_, name)| log_dir.join(name)), ..Self::new(&snapshots, &logs) })
+    }
+
+    /// Measures the newest log file again. No other file changes its size while the directories stay the same.
+    pub(super) fn measure_newest_log(&mut self) {
+        let growth = |(path, listed): (&PathBuf, &HistoryFile)| Some(file(listed.zxid, &path.metadata().ok()?)?.bytes - listed.bytes);
+        self.logs.growth = self.newest_log.as_ref().zip(self.logs.last()).and_then(growth).unwrap_or(0);
     }
 
     /// Returns the snapshots whose subsequent log still exists, judging by the file names.
-    fn bases(&self) -> impl DoubleEndedIterator<Item = &HistoryFile> {
-        self.snapshots.iter().filter(|snapshot| has_log(snapshot.zxid, self.logs.first().map(|log| log.zxid)))
+    fn bases(&self) -> &[HistoryFile] {
+        &self.snapshots[self.snapshots.partition_point(|snapshot| !has_log(snapshot.zxid, self.logs.first().map(|log| log.zxid)))..]
     }
 
     /// Returns the time since which every deletion can be undone, in Unix milliseconds, or `None` without a usable snapshot. This is
@@ -62,21 +108,21 @@ impl KeptHistory {
 
     /// The disk space of the snapshots at `zxid` and later.
     pub(super) fn snapshot_bytes_from(&self, zxid: Zxid) -> i64 {
-        self.snapshots.iter().filter(|snapshot| snapshot.zxid >= zxid).map(|snapshot| snapshot.bytes).sum()
+        self.snapshots.bytes_from(self.snapshots.partition_point(|snapshot| snapshot.zxid < zxid))
     }
 
     /// The disk space of the log files that a purge keeps for the txns after `zxid`.
     pub(super) fn log_bytes_from(&self, zxid: Zxid) -> i64 {
-        self.logs[self.logs.partition_point(|log| log.zxid <= zxid).saturating_sub(1)..].iter().map(|log| log.bytes).sum()
+        self.logs.bytes_from(self.logs.partition_point(|log| log.zxid <= zxid).saturating_sub(1))
     }
 
-    /// The log files that began after the newest snapshot, oldest first.
-    fn logs_since_snapshot(&self) -> &[HistoryFile] {
-        &self.logs[self.logs.partition_point(|log| self.snapshots.last().is_some_and(|newest| log.zxid <= newest.zxid))..]
+    /// The disk space of the log files that began after the newest snapshot.
+    fn log_bytes_since_snapshot(&self) -> i64 {
+        self.logs.bytes_from(self.logs.partition_point(|log| self.snapshots.last().is_some_and(|newest| log.zxid <= newest.zxid)))
     }
 
     pub(super) fn closed_log_bytes_since_snapshot(&self) -> i64 {
-        self.logs_since_snapshot().iter().rev().skip(1).map(|log| log.bytes).sum()
+        (self.log_bytes_since_snapshot() - self.logs.bytes_from(self.logs.len().saturating_sub(1))).max(0)
     }
 
     pub(crate) fn newest_snapshot_bytes(&self) -> i64 {
@@ -89,11 +135,11 @@ impl KeptHistory {
     }
 
     pub(crate) fn has_base(&self) -> bool {
-        self.bases().next().is_some()
+        !self.bases().is_empty()
     }
 
     pub(super) fn largest_base_bytes(&self) -> i64 {
-        self.bases().map(|base| base.bytes).max().unwrap_or(0)
+        self.bases().iter().map(|base| base.bytes).max().unwrap_or(0)
     }
 
     /// Whether `history_space` suffices for a snapshot of `bytes` and a useful amount of log.
@@ -103,8 +149,8 @@ impl KeptHistory {
 
     /// The snapshots that a history of `age` needs, oldest first. They start with the newest snapshot that is at least that old.
     pub(super) fn bases_within(&self, now: SystemTime, age: Duration) -> Vec<Zxid> {
-        let bases: Vec<_> = self.bases().collect();
-        bases[newest_expired(&bases, now, age).unwrap_or(0)..].iter().map(|base| base.zxid).collect()
+        let bases = self.bases();
+        bases[newest_expired(bases, now, age).unwrap_or(0)..].iter().map(|base| base.zxid).collect()
     }
 
     /// Whether a server with the disk store, which needs no snapshots for recovery, should write a snapshot for `paddock history` to start
@@ -114,7 +160,7 @@ impl KeptHistory {
         let share = ((history_space - 2 * snapshot_bytes).max(0) / 2).min(history_space / SNAPSHOTS_PER_BUDGET);
         let is_outdated = |newest: &HistoryFile| {
             // A new snapshot would not free the log file that is being written, so a file that began before `newest` does not count.
-            let log_bytes: i64 = self.logs_since_snapshot().iter().map(|log| log.bytes).sum();
+            let log_bytes = self.log_bytes_since_snapshot();
             let is_old = distance(newest.written, now) >= age;
             if share >= snapshot_bytes / SNAPSHOT_BYTES_PER_LOG_BYTE {
                 return is_old || log_bytes > share;
@@ -123,7 +169,7 @@ impl KeptHistory {
             (is_old && log_bytes < share) || newest.bytes + log_bytes > history_space
         };
         Self::can_hold(history_space, snapshot_bytes)
-            && self.bases().next_back().is_none_or(|newest| newest.zxid < applied && is_outdated(newest))
+            && self.bases().last().is_none_or(|newest| newest.zxid < applied && is_outdated(newest))
     }
 }
 
@@ -134,7 +180,7 @@ fn has_log(snapshot: Zxid, first_log: Option<Zxid>) -> bool {
 
 /// The index of the newest snapshot that is at least `age` old without the longest interval between it, the later snapshots and `now`. A
 /// wrong clock, or its correction, looks like one long interval.
-fn newest_expired(bases: &[&HistoryFile], now: SystemTime, age: Duration) -> Option<usize> {
+fn newest_expired(bases: &[HistoryFile], now: SystemTime, age: Duration) -> Option<usize> {
     let mut later = now;
     let mut longest = Duration::ZERO;
     bases.iter().rposition(|base| {
@@ -163,7 +209,7 @@ mod tests {
         let files = |after, bytes| {
             hours.iter().map(move |&hour| HistoryFile { zxid: Zxid(i64::from(hour) * 100 + after), bytes, written: at(hour) })
         };
-        KeptHistory { snapshots: files(0, 1).collect(), logs: files(1, 10).collect() }
+        KeptHistory::new(&Vec::from_iter(files(0, 1)), &Vec::from_iter(files(1, 10)))
     }
 
     #[test]
@@ -180,16 +226,16 @@ mod tests {
         let mut history = history(&[101, 102, 103, 104, 105]);
         let base = |history: &KeptHistory, now| history.bases_within(at(now), HOUR * 3).first().map(|zxid| zxid.0 / 100);
         assert_eq!(base(&history, 9000), Some(102), "the clock is ahead");
-        history.snapshots[4].written = at(1);
+        Arc::make_mut(&mut history.snapshots.files)[4].written = at(1);
         assert_eq!(base(&history, 106), Some(101), "the clock was behind");
-        history.snapshots[4].written = at(9000);
+        Arc::make_mut(&mut history.snapshots.files)[4].written = at(9000);
         assert!(history.wants_snapshot(at(106), HOUR * 24, 1000, Zxid(20_000), 5));
     }
 
     #[test]
     fn a_snapshot_without_its_log_cannot_be_the_base() {
         let mut history = history(&[1, 2, 3]);
-        history.logs.remove(0);
+        history.logs = FileSeries::new(&history.logs[1..]);
         assert_eq!(history.bases_within(at(4), HOUR * 24), [Zxid(200), Zxid(300)]);
     }
 

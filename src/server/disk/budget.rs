@@ -5,16 +5,18 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::thread::Thread;
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use parking_lot::Mutex;
 
+use super::directory_size::DirectorySize;
+use super::listing_cache::ListingCache;
 use super::snapshots::Snapshots;
 use crate::config::StorageSettings;
 use crate::findings::Code;
 use crate::replica::Replica;
 use crate::server::node::Node;
-use crate::storage::space::{Measurement, RecentSpace, SpacePlan};
+use crate::storage::space::{FileListing, Measurement, RecentSpace, SpacePlan};
 use crate::storage::{Directories, FileSystem, Retention, StorageError, purge};
 
 /// Snappy cannot compress better than this, whereas the store's compression can.
@@ -25,6 +27,8 @@ const COMPRESSION_RATIO_MAX: i64 = 20;
 pub(in crate::server) struct DiskBudget {
     pub(super) storage: StorageSettings,
     recent: Mutex<RecentSpace>,
+    listing: ListingCache<FileListing>,
+    store_size: DirectorySize,
     /// The tree's size and the file's size at the last snapshot. A disk store records only compressed snapshots.
     pub(super) compressed: Mutex<Option<(i64, i64)>>,
     /// The findings from when the leader's snapshot did not fit. They last until this member serves again.
@@ -44,9 +48,25 @@ impl DiskBudget {
     pub(in crate::server) fn measure_soon(&self) {
         self.thread.get().into_iter().for_each(Thread::unpark);
     }
+
+    /// Call this after a snapshot or a purge. The next one must not depend on the file system's mtimes to see the result.
+    pub(super) fn note_changed_files(&self) {
+        self.listing.clear();
+        self.measure_soon();
+    }
 }
 
 impl Snapshots {
+    fn add_files(&self, measured: &mut Measurement) {
+        let DiskBudget { storage, listing, store_size, .. } = self.budget.as_ref();
+        let fs = self.fs.as_ref();
+        // The log thread repairs or reports missing directories.
+        let list = || FileListing::read(fs, storage).inspect_err(|error| tracing::debug!(%error, "cannot measure the data files")).ok();
+        if let Some(listing) = listing.get(&[self.directories.snap_dir(), self.directories.log_dir()], SystemTime::now(), list) {
+            measured.add_files(fs, listing, |dirs| store_size.bytes(fs, dirs));
+        }
+    }
+
     /// Measures the volumes, and also the files if `lists_files` is set or a volume is not ample.
     pub(super) fn measure(&self, node: &Node, lists_files: bool) -> Measurement {
         let mut measured = Measurement::of_volumes(&self.budget.storage);
@@ -63,11 +83,8 @@ impl Snapshots {
             measured.store_bytes = figures.disk_bytes as i64;
             measured.store_work_bytes = engine.compaction_bytes() as i64 + buffered_bytes;
         }
-        if (lists_files || !measured.is_ample())
-            && let Err(error) = measured.list_files(self.fs.as_ref())
-        {
-            // The log thread repairs or reports missing directories.
-            tracing::debug!(%error, "cannot measure the data files");
+        if lists_files || !measured.is_ample() {
+            self.add_files(&mut measured);
         }
         let tree_bytes = measured.tree_bytes;
         let scaled = |(then_bytes, file_bytes): (i64, i64)| (tree_bytes as f64 * file_bytes as f64 / then_bytes.max(1) as f64) as i64;
@@ -96,6 +113,7 @@ impl Snapshots {
         let SpacePlan { refusal: Some(refusal), purge, .. } = measured.plan() else { return Ok(()) };
         let Some((retention, true)) = purge else { return Err(refusal) };
         purge_files(self.fs.as_ref(), &self.directories, retention);
+        self.budget.note_changed_files();
         let mut again = self.measure(node, true);
         again.requested_bytes = measured.requested_bytes;
         again.plan().refusal.map_or(Ok(()), Err)
@@ -175,6 +193,24 @@ mod tests {
         assert_eq!([left_after(ErrorKind::StorageFull, None), left_after(ErrorKind::PermissionDenied, Some(24))], [5, 5]);
         assert_eq!(left_after(ErrorKind::QuotaExceeded, Some(24)), 3);
         assert!(copies.iter().all(|copy| copy.exists()));
+    }
+
+    #[test]
+    fn an_unchanged_directory_is_not_listed_again_but_its_newest_log_is_measured() {
+        let TestNode { dir: _dir, node, snapshots, .. } = TestNode::standalone();
+        let dir = snapshots.directories.snap_dir();
+        let write = |name, bytes| std::fs::write(dir.join(name), vec![1; bytes]).expect("writable");
+        let measured_bytes = || snapshots.measure(&node, true).files.expect("listed").newest_state_bytes();
+        write("snapshot.1", 1);
+        write("log.2", 10);
+        std::fs::File::open(dir).and_then(|dir| dir.set_modified(SystemTime::UNIX_EPOCH)).expect("our own");
+        assert_eq!(measured_bytes(), 11);
+        // No snapshot changes in place, so this reveals whether the server looks at old files.
+        write("snapshot.1", 2);
+        write("log.2", 20);
+        assert_eq!(measured_bytes(), 21);
+        write("log.3", 100);
+        assert_eq!(measured_bytes(), 122);
     }
 
     #[test]

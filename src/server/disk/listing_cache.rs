@@ -24,10 +24,19 @@ struct CachedListing<T> {
     lifetime: Duration,
 }
 
-#[derive(Default)]
 pub(in crate::server) struct ListingCache<T>(Mutex<Option<CachedListing<T>>>);
 
+impl<T> Default for ListingCache<T> {
+    fn default() -> Self {
+        Self(Mutex::new(None))
+    }
+}
+
 impl<T: Clone> ListingCache<T> {
+    pub(in crate::server) fn clear(&self) {
+        *self.0.lock() = None;
+    }
+
     /// Returns the cached value, or calls `list` if `dirs` may have changed. A failure, for which `list` returns `None`, is not cached.
     pub(in crate::server) fn get(&self, dirs: &[&Path], now: SystemTime, list: impl FnOnce() -> Option<T>) -> Option<T> {
         // The clock may have been set back, or differ from a file server's clock.

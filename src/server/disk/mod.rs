@@ -4,6 +4,7 @@ pub(super) mod background_drop;
 pub(super) mod background_sync;
 pub(super) mod budget;
 pub(super) mod command;
+pub(super) mod directory_size;
 pub(super) mod full;
 mod group_commit;
 pub(super) mod listing_cache;

@@ -191,7 +191,7 @@ impl Snapshots {
     fn end(&self) {
         self.work.lock().is_running = false;
         self.ended.notify_all();
-        self.budget.measure_soon();
+        self.budget.note_changed_files();
     }
 
     /// Writes a snapshot. Without `compresses`, the plan for disk space decides whether the snapshot is compressed.

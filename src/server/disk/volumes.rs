@@ -150,7 +150,7 @@ impl Keeper {
         self.purge = spawn("purge", move || {
             let began = Instant::now();
             if purge_files(snapshots.fs.as_ref(), &snapshots.directories, retention) {
-                snapshots.budget.measure_soon();
+                snapshots.budget.note_changed_files();
             } else {
                 thread::sleep((began.elapsed() * REST_FACTOR).min(BASE_INTERVAL));
             }

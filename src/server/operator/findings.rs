@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
+use super::readable_data::ReadableData;
 use super::trends::{CHECK_SECONDS, Trends};
 use super::view::NodeView;
-use super::{clock_difference, readable_data, settings_mismatch};
+use super::{clock_difference, settings_mismatch};
 use crate::config::Config;
 use crate::findings::{self, Code, disk_space};
 use crate::server::clock::until_next;
@@ -24,11 +25,12 @@ pub(in crate::server) fn start(node: &Arc<Node>, view: &Arc<NodeView>, settings:
     let node = Arc::clone(node);
     let settings = settings.clone();
     let run = move || {
+        let mut readable_data = ReadableData::default();
         for second in (0..CHECK_SECONDS).cycle().take_while(|_| !node.is_stopping()) {
             check_files(&settings);
             if second == 0 {
                 let is_protected = node.shared.tree.read().has_protected_znodes();
-                readable_data::report(&settings.storage, is_protected);
+                readable_data.report(&settings.storage, is_protected);
             }
             findings::file::update();
             thread::sleep(until_next(TICK));

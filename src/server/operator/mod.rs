@@ -2,7 +2,6 @@
 
 mod backlog;
 mod clock_difference;
-mod directory_size;
 pub(super) mod findings;
 mod limits;
 mod lists;

@@ -2,13 +2,16 @@
 //!
 //! Paddock creates private directories, but keeps the mode of those that ZooKeeper, an older release or the operator has created.
 
+use std::collections::HashMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use crate::config::StorageSettings;
 use crate::console::quoting::quoted;
 use crate::findings::{self, Code};
+use crate::server::disk::listing_cache::ListingCache;
 use crate::storage::inventory::{GENERATION, REPLACED_STORE, Treatment, VERSION};
 
 const OTHERS_READ: u32 = 0o004;
@@ -16,29 +19,48 @@ const OTHERS_SEARCH: u32 = 0o001;
 /// The deepest data files are those of a store in a repair's directory.
 const DEPTH_MAX: usize = 3;
 
-/// Updates the finding. `is_protected` says whether the tree has protected znodes.
-pub(super) fn report(storage: &StorageSettings, is_protected: bool) {
-    let dirs = if is_protected { readable_dirs(storage) } else { Vec::new() };
-    let words = Vec::from_iter(dirs.iter().map(|dir| quoted(&dir.to_string_lossy()))).join(" ");
-    let text =
-        format!("some znodes have ACLs, but every user of this host can read their values in the data files. Run `chmod o-rwx {words}`");
-    findings::set(Code::DataReadable, "", (!dirs.is_empty()).then_some(text));
-}
+/// For each directory, whether others can read a data file in it, and its subdirectories. A directory of private files is costly to check.
+#[derive(Default)]
+pub(super) struct ReadableData(HashMap<PathBuf, ListingCache<(bool, Vec<PathBuf>)>>);
 
-/// The directories to close. `dataDir` itself is never among them, because `paddock status` reads the findings there.
-fn readable_dirs(storage: &StorageSettings) -> Vec<PathBuf> {
-    let holds_data =
-        |name: &str| [VERSION, REPLACED_STORE].contains(&name) || name.starts_with(GENERATION) || Treatment::HoldsOldData.applies_to(name);
-    let parents = [storage.data_dir.clone(), storage.data_log_dir.clone(), storage.store_dir()];
-    let mut dirs: Vec<_> = parents
-        .iter()
-        .filter_map(|parent| parent.canonicalize().ok())
-        .flat_map(|parent| entries(&parent))
-        .filter(|dir| holds_data(name_of(dir)) && is_reachable(dir) && has_readable_data(dir, DEPTH_MAX))
-        .collect();
-    dirs.sort();
-    dirs.dedup();
-    dirs
+impl ReadableData {
+    /// Updates the finding. `is_protected` says whether the tree has protected znodes.
+    pub(super) fn report(&mut self, storage: &StorageSettings, is_protected: bool) {
+        self.0.retain(|dir, _| dir.exists());
+        let dirs = if is_protected { self.readable_dirs(storage) } else { Vec::new() };
+        let words = Vec::from_iter(dirs.iter().map(|dir| quoted(&dir.to_string_lossy()))).join(" ");
+        let text = format!(
+            "some znodes have ACLs, but every user of this host can read their values in the data files. Run `chmod o-rwx {words}`"
+        );
+        findings::set(Code::DataReadable, "", (!dirs.is_empty()).then_some(text));
+    }
+
+    /// The directories to close. `dataDir` itself is never among them, because `paddock status` reads the findings there.
+    fn readable_dirs(&mut self, storage: &StorageSettings) -> Vec<PathBuf> {
+        let holds_data = |name: &str| {
+            [VERSION, REPLACED_STORE].contains(&name) || name.starts_with(GENERATION) || Treatment::HoldsOldData.applies_to(name)
+        };
+        let parents = [storage.data_dir.clone(), storage.data_log_dir.clone(), storage.store_dir()];
+        let mut dirs: Vec<_> = parents
+            .iter()
+            .filter_map(|parent| parent.canonicalize().ok())
+            .flat_map(|parent| entries(&parent))
+            .filter(|dir| holds_data(name_of(dir)) && is_reachable(dir) && self.has_readable_data(dir, DEPTH_MAX))
+            .collect();
+        dirs.sort();
+        dirs.dedup();
+        dirs
+    }
+
+    /// The names of data files can be guessed, so others need no permission to list the directory.
+    fn has_readable_data(&mut self, dir: &Path, depth: usize) -> bool {
+        let list = || {
+            let (data, others): (Vec<_>, Vec<_>) = entries(dir).partition(|path| is_data_file(path));
+            Some((data.iter().any(|file| grants(file, OTHERS_READ)), others.into_iter().filter(|path| path.is_dir()).collect()))
+        };
+        let (is_readable, below) = self.0.entry(dir.to_owned()).or_default().get(&[dir], SystemTime::now(), list).unwrap_or_default();
+        is_readable || (depth > 1 && below.iter().any(|dir| grants(dir, OTHERS_SEARCH) && self.has_readable_data(dir, depth - 1)))
+    }
 }
 
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
@@ -57,16 +79,9 @@ fn is_reachable(dir: &Path) -> bool {
     dir.canonicalize().is_ok_and(|dir| dir.ancestors().all(|dir| grants(dir, OTHERS_SEARCH)))
 }
 
-/// The names of data files can be guessed, so others need no permission to list the directory.
-fn has_readable_data(dir: &Path, depth: usize) -> bool {
-    entries(dir).any(|path| {
-        let name = name_of(&path);
-        if name.starts_with("log.") || name.starts_with("snapshot.") || path.extension().is_some_and(|kind| kind == "sst" || kind == "blob")
-        {
-            return grants(&path, OTHERS_READ);
-        }
-        depth > 1 && grants(&path, OTHERS_SEARCH) && has_readable_data(&path, depth - 1)
-    })
+fn is_data_file(path: &Path) -> bool {
+    let name = name_of(path);
+    name.starts_with("log.") || name.starts_with("snapshot.") || path.extension().is_some_and(|kind| kind == "sst" || kind == "blob")
 }
 
 #[cfg(test)]
@@ -81,6 +96,7 @@ mod tests {
         let root = tempfile::tempdir_in("/tmp").expect("a directory");
         let data_dir = root.path().canonicalize().expect("it exists").join("data");
         let storage = crate::config::Config::embedded_default(&data_dir).storage;
+        let readable_dirs = |storage| ReadableData::default().readable_dirs(storage);
         let chmod = |path: &Path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("it exists");
         for (dir, file) in [("version-2", "log.1"), ("version-2.kept.1", "version-2/snapshot.1"), ("paddock-store/generation.1", "7.sst")] {
             let dir = data_dir.join(dir);

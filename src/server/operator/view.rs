@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use std::time::SystemTime;
 
 use super::backlog;
-use super::directory_size::DirectorySize;
 use super::limits;
 use super::lists;
 use super::store_metrics;
@@ -23,6 +22,7 @@ use crate::ids::{SessionId, Zxid};
 use crate::net::{Connection, Inbox};
 use crate::server::clock::until_next;
 use crate::server::clock::wall_ms;
+use crate::server::disk::directory_size::DirectorySize;
 use crate::server::disk::listing_cache::ListingCache;
 use crate::server::ensemble::{checks, findings, waiting};
 use crate::server::node::Node;
@@ -359,8 +359,8 @@ impl ServerView for NodeView {
         let dirs = [self.snap_dir.clone(), self.log_dir.clone()];
         let sizes = Arc::clone(&self.directory_sizes);
         let [snap_bytes, log_dir_bytes] = self.directory_bytes.get(move || {
-            let snap_bytes = sizes[0].bytes(fs.as_ref(), &dirs[0]);
-            [snap_bytes, if dirs[0] == dirs[1] { snap_bytes } else { sizes[1].bytes(fs.as_ref(), &dirs[1]) }]
+            let snap_bytes = sizes[0].bytes(fs.as_ref(), &[&dirs[0]]);
+            [snap_bytes, if dirs[0] == dirs[1] { snap_bytes } else { sizes[1].bytes(fs.as_ref(), &[&dirs[1]]) }]
         });
         let engine = self.node.shared.tree.read().engine().cloned();
         let store_bytes = engine.map_or(0, |engine| engine.figures().disk_bytes);

@@ -6,5 +6,5 @@ mod plan;
 #[cfg(test)]
 mod simulation_tests;
 
-pub(crate) use measurement::{DiskSpace, Measurement, RecentSpace, has_snapshot_schedule};
+pub(crate) use measurement::{DiskSpace, FileListing, Measurement, RecentSpace, has_snapshot_schedule};
 pub(crate) use plan::{ONLY_DELETIONS, SpacePlan};

@@ -48,7 +48,7 @@ pub(crate) struct SpacePlan {
     pub(crate) refusal: Option<StorageError>,
     /// Whether the disk store's volume is short, but has room for a full compaction.
     pub(crate) may_compact: bool,
-    /// Whether the server could keep running beside a quarantined copy of its current state.
+    /// Whether no volume would be short beside a quarantined copy of the current state, or the server is recovering and must keep it.
     pub(crate) has_space_for_copy: bool,
     /// One finding for each volume that is short, with its directory as the subject.
     pub(crate) shortages: Vec<(Code, String, String)>,
@@ -156,10 +156,16 @@ impl<'a> Planner<'a> {
         volume.sum(of_snapshots, self.files.log_bytes_from(base.map_or(txn, |base| base.min(txn))), 0)
     }
 
-    /// The newest snapshot with its log, and the disk store.
-    fn copy_bytes(&self, volume: &Volume) -> i64 {
+    /// The balance after the leader's snapshot has replaced all files, beside a copy of the newest snapshot, its log and the disk store.
+    fn beside_copy(&self, balance: &Balance<'a>) -> Balance<'a> {
         let of_snapshot = self.files.newest_snapshot_bytes();
-        volume.sum(of_snapshot, self.files.newest_state_bytes() - of_snapshot, self.measured.store_bytes)
+        let copy = balance.volume.sum(of_snapshot, self.files.newest_state_bytes() - of_snapshot, self.measured.store_bytes);
+        let kept = balance.volume.sum(self.kept_from.0.map_or(0, |_| self.snapshot), 0, 0);
+        let removed = balance.kept - kept;
+        let space = balance.space - copy;
+        let margin = margin_bytes(space);
+        let needed = balance.needed - balance.margin + margin - if self.purges && self.has_cycle { 0 } else { removed };
+        Balance { space, margin, available: balance.available + removed - copy, kept, needed, ..*balance }
     }
 
     /// The part of a volume's room that the history leaves free, so that a purge has time to run.
@@ -208,7 +214,7 @@ impl<'a> Planner<'a> {
         // After a mass deletion the next snapshot is small, but the undo needs an earlier, large one.
         let base_bytes = if writes_bases { self.files.largest_base_bytes().max(self.snapshot) } else { 0 };
         let history_bytes = self.history_bytes(base_bytes);
-        let bases = if age.is_zero() { Vec::new() } else { self.files.bases_within(measured.now, age) };
+        let bases = if age.is_zero() || !self.purges { Vec::new() } else { self.files.bases_within(measured.now, age) };
         let total = |base| measured.volumes.iter().map(|volume| self.usage(volume, Some(base))).sum::<i64>();
         let is_allowed = |base, coming: i64| measured.storage.history_bytes.is_none_or(|bytes| (total(base) + coming) as u64 <= bytes);
         let within_budget = |coming| {
@@ -244,8 +250,7 @@ impl<'a> Planner<'a> {
                 let output = measured.store_work_bytes.min(measured.tree_bytes + measured.store_work_bytes - measured.store_bytes).max(0);
                 balance.volume.has_store && self.is_short(&balance) && balance.volume.disk.free_bytes as i64 >= output + balance.margin / 2
             }),
-            has_space_for_copy: !self.purges
-                || self.balances().all(|balance| balance.space - balance.needed >= self.copy_bytes(balance.volume)),
+            has_space_for_copy: measured.is_recovering || self.balances().all(|balance| !self.is_short(&self.beside_copy(&balance))),
             shortages: self.balances().filter_map(shortage).collect(),
         }
     }
@@ -299,7 +304,11 @@ impl<'a> Planner<'a> {
         let shortest_log = (self.snapshot / SNAPSHOT_BYTES_PER_LOG_BYTE).max(LOG_FILE_BYTES_MIN);
         let peaks = (1..=self.retain.min(SNAPSHOTS_AHEAD_MAX as i64) + 1).map(|count| self.peak_bytes(balance, count, shortest_log));
         let is_tight = balance.available < balance.work + balance.margin + peaks.max().unwrap_or(0);
-        if is_tight && balance.kept - snapshots > balance.volume.sum(LOG_FILE_BYTES_MIN, (self.retain + 1) * shortest_log, 0) {
+        // Replacing them all must free an eighth of what it writes, unless that ends a rejection. It cannot if the tree is too large, and
+        // on the log's volume the needed space already allows for that eighth.
+        let ends_rejection = !balance.volume.has_log && self.balances().all(|balance| balance.space >= balance.needed);
+        let share = if ends_rejection { 0 } else { (self.retain + 1) * shortest_log };
+        if is_tight && balance.kept - snapshots > balance.volume.sum(LOG_FILE_BYTES_MIN, 0, 0) + share {
             return 0;
         }
         of_log((for_log / (self.retain + 2)).max(shortest_log.min(balance.space / 16)) - self.files.closed_log_bytes_since_snapshot())

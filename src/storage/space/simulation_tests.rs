@@ -17,6 +17,8 @@ const SIZES: [i64; 6] = [16 * MIB, 128 * MIB, 2 * GIB, 20 * GIB, 200 * GIB, 1024
 const TICK: Duration = Duration::from_millis(250);
 /// A snapshot is written this many times as fast as the log.
 const SNAPSHOT_SPEED: i64 = 12;
+/// The manual's bound on the snapshots for each byte that is logged or freed.
+const SNAPSHOT_BYTES_PER_BYTE: i64 = 8;
 const MEMORY_FORMULA: &str = "volume = (2 * snapRetainCount + 2) * snapshot + 1 * GiB";
 const DISK_FORMULA: &str = "volume   = 3 * store + snapshot + log";
 
@@ -48,13 +50,40 @@ enum Load {
     Trickle,
 }
 
+/// The files of the model, oldest first.
+struct ModelFiles {
+    snapshots: Vec<HistoryFile>,
+    logs: Vec<HistoryFile>,
+}
+
+impl ModelFiles {
+    fn listed(&self) -> KeptHistory {
+        KeptHistory::new(&self.snapshots, &self.logs)
+    }
+}
+
+fn total_bytes(files: &[HistoryFile]) -> i64 {
+    files.iter().map(|file| file.bytes).sum()
+}
+
+/// What the snapshots have cost, and what the clients have done to justify it.
+#[derive(Debug, Default)]
+struct Costs {
+    snapshot_bytes: i64,
+    largest_snapshot: i64,
+    logged_bytes: i64,
+    /// What the tree has lost between snapshots.
+    deleted_bytes: i64,
+    last_snapshot: i64,
+}
+
 struct Simulation {
     store: Store,
     storage: StorageSettings,
     layout: Layout,
     sizes: [i64; 3],
     foreign: [i64; 3],
-    files: KeptHistory,
+    files: ModelFiles,
     /// The zxid, final size and current size of the snapshot that is being written.
     writing: Option<(Zxid, i64, i64)>,
     /// The leader's snapshot, and the store that is loaded from it.
@@ -73,6 +102,7 @@ struct Simulation {
     rejected_growth: u32,
     rejected_overwrites: u32,
     findings: u32,
+    costs: Costs,
 }
 
 impl Simulation {
@@ -88,7 +118,7 @@ impl Simulation {
             layout,
             sizes: [size; 3],
             foreign: [0; 3],
-            files: KeptHistory { snapshots: vec![file(0, tree)], logs: vec![file(1, 0)] },
+            files: ModelFiles { snapshots: vec![file(0, tree)], logs: vec![file(1, 0)] },
             writing: None,
             received: (0, 0),
             tree,
@@ -103,6 +133,7 @@ impl Simulation {
             rejected_growth: 0,
             rejected_overwrites: 0,
             findings: 0,
+            costs: Costs { last_snapshot: tree, ..Costs::default() },
         };
         simulation.follow_plan();
         simulation
@@ -121,8 +152,8 @@ impl Simulation {
 
     fn free(&self, volume: usize) -> i64 {
         let unfinished = self.writing.map_or(0, |(.., bytes)| bytes) + self.received.0;
-        let snapshots = self.files.snapshot_bytes_from(Zxid::ZERO) + unfinished;
-        let used = [snapshots, self.files.log_bytes_from(Zxid::ZERO), self.store_bytes() + self.received.1];
+        let snapshots = total_bytes(&self.files.snapshots) + unfinished;
+        let used = [snapshots, total_bytes(&self.files.logs), self.store_bytes() + self.received.1];
         self.sizes[volume] - self.foreign[volume] - (0..3).filter(|dir| self.layout[*dir] == volume).map(|dir| used[dir]).sum::<i64>()
     }
 
@@ -138,17 +169,17 @@ impl Simulation {
         let storage = &self.storage;
         assert!(self.least_free() >= 0, "a volume is full: {}", self.describe());
         let volume = |index: usize| Volume {
-            device: index as u64,
+            devices: vec![index as u64],
             has_snapshots: self.layout[0] == index,
             has_log: self.layout[1] == index,
             has_store: self.layout[2] == index && storage.store.on_disk,
-            disk: DiskSpace { bytes: self.sizes[index] as u64, free_bytes: self.free(index) as u64, free_inodes: None },
+            disk: DiskSpace { bytes: self.sizes[index] as u64, free_bytes: self.free(index) as u64, ..DiskSpace::default() },
             ..Volume::default()
         };
         let volumes = (0..3).map(volume).filter(|volume| volume.sum(1, 1, 1) > 0).collect();
         let mut measured =
             Measurement { storage: storage.clone(), volumes, now: SystemTime::UNIX_EPOCH + self.elapsed, ..Measurement::default() };
-        measured.files = Some(self.files.clone());
+        measured.files = Some(self.files.listed());
         measured.unfinished_bytes = self.writing.map_or(0, |(.., bytes)| bytes) + self.received.0;
         measured.is_receiving = self.received.0 > 0;
         measured.tree_bytes = self.tree;
@@ -175,7 +206,7 @@ impl Simulation {
     }
 
     fn purge(&mut self, retention: Retention) {
-        let KeptHistory { snapshots, logs } = &mut self.files;
+        let ModelFiles { snapshots, logs } = &mut self.files;
         let retained = snapshots.iter().nth_back(retention.snapshots - 1).map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
         let needed =
             if self.store == Store::Disk { self.writing.map_or(self.anchor, |(zxid, ..)| self.anchor.min(zxid)) } else { retained };
@@ -196,7 +227,21 @@ impl Simulation {
         }
         if self.writing.is_none() && self.plan_with(|measured| measured.requested_bytes = tree).refusal.is_none() {
             self.writing = Some((Zxid(self.zxid), tree, 0));
+            self.count_snapshot();
         }
+    }
+
+    /// Every scenario bounds the snapshot bytes for each byte logged or freed. A deleted byte is freed in each retained snapshot. One
+    /// series of snapshots comes on top, because the files that it replaces may be older than the scenario.
+    fn count_snapshot(&mut self) {
+        let retain = i64::from(self.storage.autopurge_snap_retain_count);
+        let costs = &mut self.costs;
+        costs.snapshot_bytes += self.tree;
+        costs.largest_snapshot = costs.largest_snapshot.max(self.tree);
+        costs.deleted_bytes += (costs.last_snapshot - self.tree).max(0);
+        costs.last_snapshot = self.tree;
+        let allowed = SNAPSHOT_BYTES_PER_BYTE * (costs.logged_bytes + retain * costs.deleted_bytes) + (retain + 1) * costs.largest_snapshot;
+        assert!(self.costs.snapshot_bytes <= allowed, "{:?}: {}", self.costs, self.describe());
     }
 
     /// The server measures more often than the clients can fill a sixteenth of the free space.
@@ -232,6 +277,7 @@ impl Simulation {
     fn log(&mut self, bytes: i64) {
         self.zxid += 10;
         self.log_since_snapshot += bytes;
+        self.costs.logged_bytes += bytes;
         let current = self.files.logs.last_mut().expect("a log");
         current.bytes += bytes;
         let is_over = current.bytes > self.plan.log_file_bytes;
@@ -474,6 +520,79 @@ fn a_mass_deletion_beside_a_low_log_volume_keeps_the_retained_snapshots() {
     }
 }
 
+/// A server with three snapshots of `tree`, beside which other files have left `free` bytes.
+fn with_three_snapshots(store: Store, layout: Layout, tree: i64, free: i64) -> Simulation {
+    let mut simulation = Simulation::new(store, layout, 64 * tree, tree);
+    for _ in 0..2 {
+        simulation.log(KIB);
+        simulation.files.logs.push(simulation.file(Zxid(simulation.zxid + 1), 0));
+        simulation.files.snapshots.push(simulation.file(Zxid(simulation.zxid), tree));
+    }
+    simulation.step_max = tree / 16;
+    simulation.leave_free(0, free);
+    simulation.wait(2 * SHORTAGE_DELAY);
+    simulation
+}
+
+#[test]
+fn a_slow_cleanup_causes_snapshots_only_if_they_free_space_or_end_the_rejections() {
+    for (layout, tree) in [SHARED, [0, 1, 0]].into_iter().flat_map(|layout| [30 * MIB, GIB, 80 * GIB].map(|tree| (layout, tree))) {
+        for quarters in [-4, 0, 2, 3, 4] {
+            let margin = (tree / 2).min(32 * MIB);
+            let mut simulation = with_three_snapshots(Store::Memory, layout, tree, tree + margin * quarters / 4);
+            let fits = |simulation: &Simulation| {
+                let mut fresh = Simulation::new(Store::Memory, layout, 64 * tree, simulation.tree);
+                fresh.foreign = simulation.foreign;
+                fresh.wait(2 * SHORTAGE_DELAY);
+                fresh.may_grow_by(margin / 8)
+            };
+            for step in 1..=600 {
+                simulation.tree -= tree / 1000;
+                simulation.tick(Load::Trickle);
+                let has_history = simulation.oldest_snapshot() == Some(Zxid::ZERO);
+                assert!(step > 5 || has_history, "the undo is gone: {}", simulation.describe());
+                if step % 100 == 0 && quarters >= 0 && fits(&simulation) {
+                    simulation.wait(SHORTAGE_DELAY);
+                    assert!(simulation.may_grow_by(0), "the rejections continue: {}", simulation.describe());
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn retained_snapshots_that_cause_rejections_are_replaced_even_after_a_small_deletion() {
+    let mut simulation = with_three_snapshots(Store::Memory, [0, 1, 0], 80 * GIB, 80 * GIB + 16 * MIB);
+    simulation.tree -= GIB;
+    simulation.leave_free(0, simulation.tree + 20 * MIB);
+    simulation.wait(4 * SHORTAGE_DELAY);
+    assert!(simulation.may_grow_by(0), "{}", simulation.describe());
+}
+
+#[test]
+fn a_precautionary_copy_is_made_only_if_the_volume_is_not_short_afterwards() {
+    for (store, has_autopurge) in STORES.into_iter().flat_map(|store| [(store, true), (store, false)]) {
+        let mut copies = 0;
+        for tree in (1..50).map(|mib| mib * MIB) {
+            let mut simulation = Simulation::new(store, SHARED, 128 * MIB, tree);
+            simulation.storage.autopurge_purge_interval_hours = has_autopurge.then_some(1);
+            simulation.follow_plan();
+            let is_copied = simulation.plan.has_space_for_copy;
+            copies += u32::from(is_copied);
+            assert!(simulation.plan_with(|measured| measured.is_recovering = true).has_space_for_copy);
+            let copy = tree + simulation.store_bytes();
+            if copy > simulation.free(0) {
+                assert!(!is_copied, "{}", simulation.describe());
+                continue;
+            }
+            simulation.foreign[0] = copy;
+            simulation.recent = RecentSpace::default();
+            assert_eq!(simulation.plan_with(|_| ()).shortages.is_empty(), is_copied, "{}", simulation.describe());
+        }
+        assert!(copies > 5, "{store:?}");
+    }
+}
+
 #[test]
 fn a_disk_store_keeps_its_last_snapshot_until_it_would_stop() {
     let mut simulation = Simulation::new(Store::Disk, SHARED, 20 * GIB, 200 * MIB);
@@ -498,7 +617,7 @@ fn a_requested_snapshot_is_known_to_displace_the_only_base() {
 fn a_disk_store_that_meets_the_formula_almost_always_has_a_history() {
     let size = formula(Store::Disk, 3, 15 * GIB);
     let mut simulation = Simulation::new(Store::Disk, SHARED, size, 15 * GIB);
-    let without_base = (0..2000).filter(|_| simulation.tick(Load::Overwrites) > 0 && !simulation.files.has_base()).count();
+    let without_base = (0..2000).filter(|_| simulation.tick(Load::Overwrites) > 0 && !simulation.files.listed().has_base()).count();
     assert!(without_base < 200 && simulation.oldest_snapshot() > Some(Zxid::ZERO), "{without_base}: {}", simulation.describe());
 }
 

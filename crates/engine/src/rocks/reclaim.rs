@@ -10,11 +10,13 @@ use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use std::{io, thread};
 
 /// The interval between directory scans. A file that is created and deleted between two scans is freed without pacing.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
+/// The coarsest mtime resolution. For this long after a change, another change may leave the mtime as it is.
+const MTIME_RESOLUTION: Duration = Duration::from_secs(2);
 /// The size limit for the files freed in one step. A single file may exceed it.
 const STEP_BYTES: u64 = 32 << 20;
 /// Pause after a step.
@@ -59,21 +61,32 @@ struct OpenTables {
     present: HashMap<OsString, File>,
     /// The deleted files and their sizes, oldest first.
     removed: VecDeque<(File, u64)>,
+    /// The directory's mtime at the last listing, and how many more scans may rely on it. An unchanged directory is listed less often the
+    /// more tables it has, but some file systems do not maintain that time.
+    listed: Option<(SystemTime, usize)>,
 }
 
 impl OpenTables {
     fn new(dir: &Path, descriptors_end: u64, free_bytes_min: u64) -> Self {
-        Self { dir: dir.to_owned(), descriptors_end, free_bytes_min, present: HashMap::new(), removed: VecDeque::new() }
+        Self { dir: dir.to_owned(), descriptors_end, free_bytes_min, present: HashMap::new(), removed: VecDeque::new(), listed: None }
     }
 
     /// Opens new files and detects deleted ones. Errors are ignored, because they only cause files to be freed without pacing.
     fn scan(&mut self) {
         if rustix::fs::statvfs(&self.dir).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < self.free_bytes_min) {
             self.present.clear();
+            self.listed = None;
             return self.removed.clear();
         }
+        let modified = self.dir.metadata().and_then(|dir| dir.modified()).ok();
+        if let Some((_, scans)) = self.listed.as_mut().filter(|(listed, scans)| Some(*listed) == modified && *scans > 0) {
+            *scans -= 1;
+            return;
+        }
+        let stable = modified.filter(|time| time.elapsed().is_ok_and(|age| age > MTIME_RESOLUTION));
         let names = self.dir.read_dir().into_iter().flatten().map_while(Result::ok).map(|entry| entry.file_name());
         let names: HashSet<_> = names.filter(|name| name.as_encoded_bytes().ends_with(b".sst")).collect();
+        self.listed = stable.map(|time| (time, names.len()));
         for (_, file) in self.present.extract_if(|name, _| !names.contains(name)) {
             let bytes = file.metadata().map_or(0, |metadata| metadata.len());
             self.removed.push_back((file, bytes));
@@ -139,6 +152,26 @@ mod tests {
         tables.free_bytes_min = u64::MAX;
         tables.scan();
         assert!(tables.present.is_empty() && tables.removed.is_empty());
+    }
+
+    #[test]
+    fn an_unchanged_directory_is_listed_less_often_the_more_tables_it_has() {
+        let dir = tempfile::tempdir().unwrap();
+        let table = |number: u32| dir.path().join(format!("{number}.sst"));
+        let hide_change = || File::open(dir.path()).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        (0..3).for_each(|number| drop(File::create(table(number)).unwrap()));
+        hide_change();
+        let mut tables = OpenTables::new(dir.path(), u64::MAX, 0);
+        let mut removed = || {
+            tables.scan();
+            tables.removed.len()
+        };
+        removed();
+        std::fs::remove_file(table(0)).unwrap();
+        hide_change();
+        assert_eq!([removed(), removed(), removed(), removed()], [0, 0, 0, 1]);
+        std::fs::remove_file(table(1)).unwrap();
+        assert_eq!(removed(), 2);
     }
 
     #[test]
