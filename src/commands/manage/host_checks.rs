@@ -12,18 +12,14 @@ use std::time::Duration;
 use rustix::fs::Access;
 use socket2::{Domain, Socket, Type};
 
-use crate::config::{Config, HostPort, MemoryPlan, SnapshotCompression, StorageSettings};
+use crate::config::{Config, HostPort};
 use crate::console::quoting::quoted;
-use crate::database::{DatabaseSettings, Extent, inspect_either};
 use crate::ids::ServerId;
 use crate::storage::directory::{VERSION_DIR, check_log_dir};
-use crate::storage::space::Measurement;
-use crate::storage::{LOCK_NAME, RealFileSystem, RecoveryOptions, StorageError, StoreLink};
+use crate::storage::{LOCK_NAME, RealFileSystem, StorageError};
 use crate::time_limit;
 
 const LOOKUP_LIMIT: Duration = Duration::from_secs(3);
-/// The check loads a tree whose files are smaller than this, if its size decides whether the disk space suffices.
-const LOADED_BYTES_MAX: i64 = 512 << 20;
 const ANY_ADDRESS: &str = "0.0.0.0";
 
 /// Describes each reason why the server may not start here.
@@ -107,49 +103,6 @@ fn directories(Config { storage, .. }: &Config) -> Vec<String> {
         found.push(error.to_string());
     }
     found
-}
-
-/// The volumes that are short whatever the size of the tree.
-pub(super) fn space_shortages(storage: &StorageSettings) -> Vec<String> {
-    let mut measured = Measurement::of_volumes(storage);
-    if !measured.is_ample() {
-        // Without the listing, only the free space counts.
-        let _ = measured.list_files(&RealFileSystem);
-    }
-    shortages(&measured)
-}
-
-fn shortages(measured: &Measurement) -> Vec<String> {
-    measured.plan().shortages.into_iter().map(|(.., text)| text).collect()
-}
-
-/// The shortages that the server would report once it has loaded its data. Beside a running server, the check loads no tree, because
-/// both may share a memory limit.
-pub(super) fn shortages_at_start(settings: &Config, is_running: bool) -> Vec<String> {
-    let storage = &settings.storage;
-    let options = RecoveryOptions::new(&storage.data_dir, &storage.data_log_dir, false);
-    let mut measured = Measurement::of_volumes(storage);
-    let files = measured.list_files(&RealFileSystem).ok().and(measured.files.as_ref());
-    let (newest_bytes, most_bytes) = files.map_or((0, 0), |files| (files.newest_snapshot_bytes(), files.newest_state_bytes()));
-    if let Some(link) = StoreLink::in_use(&RealFileSystem, &options.snap_dir).ok().flatten().filter(|_| storage.store.on_disk) {
-        measured.tree_bytes = link.snapshot_bytes as i64;
-        measured.store_bytes = measured.store_files_bytes;
-        measured.compressed_bytes = measured.store_bytes.min(measured.tree_bytes);
-        let budget = paddock_engine::Budget::split(MemoryPlan::of(settings).cache_bytes);
-        measured.store_work_bytes = budget.compaction_bytes(measured.store_bytes as u64) as i64;
-        return shortages(&measured);
-    }
-    measured.tree_bytes = most_bytes;
-    measured.compressed_bytes = newest_bytes;
-    if !shortages(&measured).is_empty() {
-        // The log does not tell how much of it has added to the tree.
-        let load = || inspect_either(&RealFileSystem, &options, &DatabaseSettings::for_tools(false), Extent::All).ok();
-        let may_load = !is_running && most_bytes < LOADED_BYTES_MAX && storage.snapshot_compression == SnapshotCompression::Plain;
-        let loaded = may_load.then(load).flatten();
-        measured.tree_bytes = loaded.map_or(newest_bytes, |loaded| loaded.tree.snapshot_bytes() as i64);
-        measured.compressed_bytes = newest_bytes.min(measured.tree_bytes);
-    }
-    shortages(&measured)
 }
 
 /// Checks one `version-2` directory, or the directory in which the server would create it.

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use super::host_checks;
+use super::{host_checks, space_check};
 use crate::config::{Examined, check_nearby};
 use crate::console;
 use crate::findings::{Code, Finding, file};
@@ -53,7 +53,7 @@ pub(super) fn collect(examined: &Examined, port_error: Option<&str>) -> Vec<Stri
     // On a full copy-on-write file system, the server cannot record that the disk is full.
     if !recorded.iter().any(|line| Code::DiskSpaceLow.marks(line)) {
         let storage = examined.config.storage.clone();
-        let shortages = time_limit::run(DISK_WAIT, move || host_checks::space_shortages(&storage)).unwrap_or_default();
+        let shortages = time_limit::run(DISK_WAIT, move || space_check::shortages_of_any_tree(&storage)).unwrap_or_default();
         recorded.extend(shortages.iter().map(|text| Finding::new(Code::DiskSpaceLow, text).to_string()));
     }
     let storage = examined.config.storage.clone();
@@ -91,7 +91,7 @@ fn start_problems(examined: &Examined) -> Vec<String> {
         problems.extend(check_nearby(&examined.config.storage).err().map(|error| error.to_string()));
         problems.extend(Credentials::load(&examined.config).err().map(|error| error.to_string()));
         problems.extend(host_checks::obstacles(&examined.config));
-        problems.extend(host_checks::shortages_at_start(&examined.config, false));
+        problems.extend(space_check::shortages_at_start(&examined.config, false));
     }
     problems
 }

@@ -16,6 +16,7 @@ mod purge;
 mod scrub;
 mod sessions;
 mod settings;
+mod space_check;
 mod status;
 mod switch;
 mod top;

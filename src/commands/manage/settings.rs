@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use paddock_sasl::trial::{self, Verdict};
 
-use super::{INVALID_INVOCATION, examine, host_checks, local_findings};
+use super::{INVALID_INVOCATION, examine, host_checks, local_findings, space_check};
 use crate::client::target::{self, Usage};
 use crate::client::transport::Transport;
 use crate::client::words::{self, Answer};
@@ -138,7 +138,7 @@ fn passes_host_checks(settings: &Config, is_strict: bool) -> bool {
         obstacles.clear();
         is_running = true;
     }
-    obstacles.extend(host_checks::shortages_at_start(settings, is_running));
+    obstacles.extend(space_check::shortages_at_start(settings, is_running));
     // The file may be meant for another host.
     let prefix = if is_strict { "" } else { "warning: " };
     obstacles.iter().for_each(|obstacle| console::message(format_args!("{prefix}{obstacle}")));

@@ -17,7 +17,7 @@ use crate::commands::locate::{ADMIN_DEFAULT, AdminArguments, LocateError, ZooCfg
 use crate::console::{self, duration, size};
 
 /// Long enough for the server's scan for the largest subtrees, which takes up to 20 s.
-const SILENCE_MAX: Duration = Duration::from_secs(40);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(40);
 /// The default number of rows per table when all tables are shown.
 const OVERVIEW_LIMIT: &str = "5";
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
