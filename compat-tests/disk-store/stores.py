@@ -91,8 +91,8 @@ def record(server: servers.Server, listing: dict) -> None:
 
 
 def contents(folder):
-    """A checksum of each file but the locks, which name the last process, and paddock.findings, which records why it exited."""
-    files = (path for path in folder.rglob("*") if path.is_file() and path.suffix != ".lock" and path.name != "paddock.findings")
+    """A checksum of each file but the locks, which name the last process, and the findings, which record why it exited."""
+    files = (path for path in folder.rglob("*") if path.is_file() and path.suffix != ".lock" and not path.match("paddock.findings*"))
     return {path: hashlib.sha1(path.read_bytes()).digest() for path in files}
 
 

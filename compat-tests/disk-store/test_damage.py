@@ -42,8 +42,8 @@ def test_a_flipped_bit_in_each_file_is_never_served(tmp_path, options):
         server.kill()
         stores.copy(server.data_dir, tmp_path / "saved")
         *_, newest_log = stores.files(server, "log").values()
-        # The server never reads paddock.findings, so a flip there would always count as harmless.
-        skipped = (newest_log, server.data_dir / "paddock.findings")
+        # The server never reads its findings, so a flip there would always count as harmless.
+        skipped = (newest_log, *server.data_dir.glob("paddock.findings*"))
         for path in sorted(path for path in server.data_dir.rglob("*") if path.is_file() and path not in skipped):
             size = len(path.read_bytes().rstrip(b"\0"))
             # The end of a file is where damage resembles a torn write.

@@ -66,6 +66,23 @@ def test_another_user_sees_the_status_of_a_running_server(folder):
         assert done.returncode != 0 and "add this user to the directory's group" in done.stderr, done
 
 
+def test_another_user_sees_the_code_of_a_finding_but_no_znode(folder):
+    binary = shutil.copy(stage.plain_binary(), folder)
+    with servers.Server("paddock", folder / "server", {"preAllocSize": "1024"}) as server:
+        def exceed_the_size_limit():
+            client = zk.Client(HOST, server.port)
+            with pytest.raises((zk.Closed, ConnectionError)):
+                client.create("/secret/hidden-child", bytes(1 << 20))
+            client.abandon()
+            return "hidden-child" in run_paddock("status", "--config", server.config_path).stdout
+
+        protect(server)
+        wait_for(exceed_the_size_limit, "the path in the administrator's finding", 60, 0.3)
+        done = as_nobody(binary, "status", "--config", server.config_path)
+        assert done.returncode == 0 and "[request-too-large]" in done.stdout and "hidden" not in done.stdout + done.stderr, done
+        assert as_nobody("/bin/grep", "-rsl", "hidden-child", server.data_dir).stdout == ""
+
+
 def test_the_finding_gives_the_command_that_closes_an_existing_directory(folder):
     server = servers.Server("paddock", folder / "my server", {"preAllocSize": "1024"})
     (server.data_dir / "version-2").mkdir(parents=True)

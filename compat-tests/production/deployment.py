@@ -136,12 +136,12 @@ class Member(Server):
 
     def record_files(self):
         """The volumes vanish with the namespace, so their contents are listed for whoever examines a failure."""
-        script = 'df -k "$@"; ls -lRs --full-time "$@"; cat "$1/paddock.findings"'
+        script = 'df -k "$@"; ls -lRs --full-time "$@"; cat "$1/paddock.findings-private"'
         with open(self.folder / "files.txt", "w") as listing:
             subprocess.run(["sh", "-c", script, "sh", *self.volumes], stdout=listing, stderr=listing)
 
     def findings_text(self):
-        path = self.data_dir / "paddock.findings"
+        path = self.data_dir / "paddock.findings-private"
         return path.read_text().strip() if path.exists() else ""
 
 

@@ -19,7 +19,7 @@ def findings(server):
 
 def expect_no_findings(deployment):
     for server in deployment.servers:
-        assert not findings(server), (server.data_dir / "paddock.findings").read_text().strip()
+        assert not findings(server), (server.data_dir / "paddock.findings-private").read_text().strip()
 
 
 def expect_renewed_servers(deployment):

@@ -84,7 +84,7 @@ codes! {
     // Past events that may have cost data.
     RestoreReplaced "restore-replaced" Fault,
     DataLoss "data-loss" Fault,
-    // Clients.
+    // Clients. All codes from here on are private.
     ConnectionLimit "connection-limit" Failure,
     RequestTooLarge "request-too-large" Failure,
     ResponseTooLarge "response-too-large" Symptom,
@@ -100,6 +100,13 @@ codes! {
 }
 
 impl Code {
+    /// Whether the text can name a znode or a client, so that only administrators may read it. An error about corrupt data can name a
+    /// znode, the compared settings include identities, and any client can connect to a port for servers.
+    pub(super) fn is_private(self) -> bool {
+        use Code::{ConnectionLimit, NotRunning, OpenFiles, PeerRejected, SecurityMismatch, SettingsMismatch, SnapshotFailed};
+        self >= ConnectionLimit || [NotRunning, SnapshotFailed, SettingsMismatch, SecurityMismatch, OpenFiles, PeerRejected].contains(&self)
+    }
+
     /// Whether `line` is a printed finding with this code.
     pub(crate) fn marks(self, line: &str) -> bool {
         line.ends_with(&format!(" [{}]", self.name()))

@@ -14,7 +14,7 @@ QUIET_SECONDS = 2
 IN_FLIGHT = 64
 SETTINGS = {"tickTime": "200", "initLimit": "15", "syncLimit": "10", "maxSessionTimeout": "60000", "preAllocSize": "256"}
 # What a waiting member may write.
-NOTES = ("paddock.lock", "paddock.waiting", "paddock.waiting-loss", "paddock.findings", "paddock.repairs")
+NOTES = ("paddock.lock", "paddock.waiting", "paddock.waiting-loss", "paddock.findings", "paddock.findings-private", "paddock.repairs")
 MAY_BE_MISSING = r"acknowledged writes after 0x\w+ may be missing"
 
 

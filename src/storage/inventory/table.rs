@@ -54,6 +54,7 @@ table! {
     MOST_RECENT_REPLICA = "paddock.best-copy", [DataDir], Lasting, [RestoreDeletes], IGNORED, "Allows one start from corrupt files";
     ACCEPT_LOSS = "paddock.accept-loss", [DataDir], Lasting, [RestoreDeletes], "Also discards diverged data", "Forces a recovery";
     "paddock.findings", [DataDir], Lasting, [RestoreDeletes], HARMLESS, "[Findings](docs/operating/troubleshooting.md#findings)";
+    "paddock.findings-private", [DataDir], Lasting, [RestoreDeletes], HARMLESS, "The same, with the names of znodes and clients";
     REPAIRS = "paddock.repairs", [DataDir], Lasting, [RestoreKeeps], IGNORED, "Times of recent repairs";
     "paddock.root-acl-due", [DataDir], Lasting, [RestoreDeletes], HARMLESS, "The image must still set ACLs";
     "paddock-root-acl.cfg", [DataDir], Temporary, [RestoreKeeps], HARMLESS, "Configuration for setting them";

@@ -96,6 +96,7 @@ fn the_names_of_lower_layers_are_listed() {
     let storage = crate::config::Config::new(Path::new("/data"), 1).storage;
     assert_eq!(storage.store_dir(), Path::new("/data").join(STORE));
     assert!(RestoreDeletes.applies_to(crate::findings::file::NAME));
+    assert!(RestoreDeletes.applies_to(crate::findings::file::PRIVATE_NAME));
     assert!(RestoreKeeps.applies_to(crate::config::IGNORE_NEARBY_NAME));
 }
 
