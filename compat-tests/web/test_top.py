@@ -8,7 +8,7 @@ import subprocess
 import time
 
 import pytest
-from testkit import Ensemble, admin_settings, code_blocks, digest, same, servers, stage, url, wait_for, zk
+from testkit import Ensemble, admin_settings, code_blocks, digest, run_paddock, same, servers, stage, url, wait_for, zk
 
 from . import load
 from .fixtures import ALICE, BOB, PRIVATE, SECONDS, call, ensemble, fill, standalone
@@ -193,6 +193,14 @@ def test_paths_stay_behind_their_permission_and_stay_text(tmp_path, browser):
         assert {"/secret/plan", "/gone/…"} <= set(heaviest(server, "path", login=ALICE))
         assert "/gone/token" in heaviest(server, "path", login="root:pw")
         assert top(server, "--path", "/secret/plan", code=1) == top(server, "--path", "/secret/guess", code=1)
+        # A quota repeats its path below /zookeeper/quota, whose own ACLs decide who can list it.
+        run_paddock("cli", "--server", server.address, "--auth", f"digest:{ALICE}", "setquota", "-n", "9", "/secret/plan")
+        with zk.Client(server.host, server.port) as stranger:
+            assert stranger.children("/zookeeper/quota/secret") == ["plan"]
+        sizes = ("--by", "size", "--depth", "4")
+        assert re.findall(r"\S*plan", top(server, *sizes)) == ["/zookeeper/quota/secret/plan"]
+        client.set_acl("/zookeeper/quota/secret", PRIVATE)
+        assert "plan" not in top(server, *sizes) + top(server, *everything)
         # The first start of the browser may outlast the samples.
         reads = load.running(server, lambda: [get("/secret/plan"), get(hostile)], f"{hostile}:hunter2", pause=0.2)
         with reads, opened(browser, server, "top") as page:
