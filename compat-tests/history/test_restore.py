@@ -174,9 +174,12 @@ def test_the_web_page_shows_the_history_only_with_permission(tmp_path, browser):
         browser.click("#login")
         browser.keys(login.replace(":", "\ue004") + ENTER)
         browser.sees("body:not(:has([open])) #login", "Log out")
-        assert browser.script("return !document.getElementById('history').hidden") == is_shown
-        browser.click("#load-history" if is_shown else "#login")
-    for text in ("2 znodes of /app", "paddock undo /app", "digest:deploy", "− limit=10", f"+ host={markup}", f"digest:{markup}"):
+        browser.click("#load-history")
+        if not is_shown:
+            browser.sees("#history-note", "Only administrators")
+            assert browser.text("#history-rows") == ""
+            browser.click("#login")
+    for text in ("2 znodes of /app", "paddock undo /app", "digest:deploy", "- limit=10", f"+ host={markup}", f"digest:{markup}"):
         browser.sees("#history-rows", text)
     for name, scheme, is_phone in (("light", "light", False), ("phone", "dark", True)):
         browser.emulate(scheme, is_phone)

@@ -49,6 +49,31 @@ def test_writes_are_seen_by_a_client(tmp_path):
         assert client.children("/") == ["zookeeper"]
 
 
+def test_a_czxid_protects_a_recreated_znode(tmp_path):
+    with standalone(tmp_path, DATA) as (server, client):
+        old = call(server, "POST /v1/data/a", b"old", 201)["stat"]["czxid"]
+        client.delete("/a")
+        call(server, f"PUT /v1/data/a?czxid={old}", b"mine", 404, "NO_NODE")
+        new = call(server, "POST /v1/data/a", b"theirs", 201)["stat"]["czxid"]
+        before = client.get_data("/a")
+        for request, body in (("PUT /v1/data/a?", b""), ("PUT /v1/acl/a?", ["world:anyone:r"]), ("DELETE /v1/data/a?", None),
+                              ("DELETE /v1/data/a?recursive&", None)):
+            call(server, f"{request}version=0&czxid={old}", body, 409, "BAD_VERSION")
+            call(server, f"{request}version=1&czxid={new}", body, 409, "BAD_VERSION")
+            call(server, f"{request}czxid=", body, 400, "BAD_REQUEST")
+        for operation in ({"op": "set", "data": ""}, {"op": "delete"}, {"op": "check", "version": 0}):
+            operations = [{"op": "create", "path": "/b"}, {**operation, "path": "/a", "czxid": old}]
+            assert call(server, "POST /v1/multi", operations, 409, "BAD_VERSION")["index"] == 1
+        assert (client.get_data("/a"), sorted(client.children("/"))) == (before, ["a", "zookeeper"])
+        call(server, f"PUT /v1/data/a?czxid={new}", b"mine")
+        call(server, "POST /v1/multi", [{"op": "set", "path": "/a", "data": "", "czxid": new}])
+        call(server, f"PUT /v1/acl/a?czxid={new}", ["world:anyone:cda"])
+        call(server, f"PUT /v1/acl/a?czxid={new}", ["world:anyone:cdrwa"])
+        call(server, "PUT /v1/data/a/b/c?parents", b"", 201)
+        call(server, "DELETE /v1/data/a?recursive&maxChildren=0", None, 409, "NOT_EMPTY")
+        assert call(server, f"DELETE /v1/data/a?recursive&maxChildren=1&czxid={new}")["deleted"] == 3
+
+
 def test_a_multi_is_all_or_nothing(tmp_path):
     with standalone(tmp_path, DATA) as (server, client):
         operations = [{"op": "create", "path": "/m"}, {"op": "create", "path": "/m/n-", "sequential": True},

@@ -9,6 +9,7 @@
 
 mod change;
 mod deletions;
+pub(crate) mod difference;
 pub(crate) mod documents;
 pub(crate) mod feed;
 mod moment;

@@ -7,6 +7,7 @@ mod endless_files;
 mod failed_login;
 mod findings;
 mod host;
+mod http_data;
 mod inventory;
 mod journal;
 mod launcher;

@@ -11,6 +11,7 @@ from . import debian, deps, eventually, servers, stage
 
 SECONDS = 60
 ENTER, ESCAPE, CONTROL, RELEASE, LEFT, RIGHT, DOWN = "\ue007", "\ue00c", "\ue009", "\ue000", "\ue012", "\ue014", "\ue015"
+TAB = "\ue004"
 FLAGS = [
     "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
     "--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server", f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {servers.HOST}",

@@ -20,6 +20,7 @@ pub mod systemd;
 pub mod times;
 pub mod trust;
 mod typed_time;
+pub mod value_diff;
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};

@@ -1,4 +1,4 @@
-//! Notation of a znode's parts in the input and output of commands: permissions, ACL entries, and data in JSON.
+//! Notation of a znode's parts in the input and output of commands: permissions, ACL entries, and data as text or JSON.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -41,6 +41,24 @@ pub fn add_data(object: &mut Map<String, Value>, data: Option<&[u8]>) {
         (None, _) => ("data", Value::Null),
     };
     object.insert(key.to_owned(), value);
+}
+
+/// Makes `bytes` safe to print on a terminal. Escapes unsafe characters and invalid UTF-8, but keeps newlines and tabs.
+#[must_use]
+pub fn printable(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            match c {
+                '\n' | '\t' => text.push(c),
+                '\0'..='\x1f' | '\x7f' => text.push_str(&format!("\\x{:02x}", u32::from(c))),
+                _ if crate::characters::is_unsafe(c) => text.extend(c.escape_unicode()),
+                _ => text.push(c),
+            }
+        }
+        text.extend(chunk.invalid().iter().map(|byte| format!("\\x{byte:02x}")));
+    }
+    text
 }
 
 #[cfg(test)]

@@ -37,6 +37,12 @@ function show(parent, ...children) {
   }
 }
 
+/** Focuses `target` if the user's last step has removed or hidden the element that had the focus. */
+function rescueFocus(target) {
+  const isLost = document.activeElement === document.body || !document.activeElement.checkVisibility();
+  if (isLost && navigator.userActivation.hasBeenActive) target?.focus({ preventScroll: true });
+}
+
 /** Marks the chosen button of a group. */
 function press(group, value) {
   for (const button of group.children) button.setAttribute("aria-pressed", button.value === String(value));
@@ -57,7 +63,7 @@ function onTyping(input, act) {
 const encodePath = (path) => path.split("/").map(encodeURIComponent).join("/");
 const parentOf = (path) => path.slice(0, path.lastIndexOf("/")) || "/";
 const childOf = (path, name) => `${path === "/" ? "" : path}/${name}`;
-const treeHash = (path) => `#tree${encodePath(path)}`;
+const treeHash = (path, view = "tree") => `#${view}${encodePath(path)}`;
 const listHash = (view, text) => `#${view}/${encodeURIComponent(text)}`;
 const pathLink = (path, text = path) => element("a", { href: treeHash(path) }, text);
 const listLink = (view, search, text = search) => element("a", { href: listHash(view, search) }, text);
@@ -99,7 +105,8 @@ async function request(resource, query = {}, { authorization = account.authoriza
   }
   if (response.ok) return JSON.parse(text);
   const failure = response.headers.get("Content-Type")?.includes("json") ? JSON.parse(text) : {};
-  if (failure.error === "LOGIN_REQUIRED" && authorization === account.authorization) account.isRefused = true;
+  // The history needs a login on every server.
+  if (failure.error === "LOGIN_REQUIRED" && resource !== "history" && authorization === account.authorization) account.isRefused = true;
   const message = failure.message ?? `${response.status}: ${text.slice(0, 300)}`;
   throw Object.assign(new Error(message[0].toUpperCase() + message.slice(1)), { code: failure.error });
 }

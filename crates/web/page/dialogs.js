@@ -1,12 +1,21 @@
-// Dialogs: login, changes of a znode, and help. A change names the version that the user saw.
+// Dialogs: login, changes of a znode, and help. A change names the version and the czxid that the user saw.
 
 const TOAST_MS = 3000;
+const FAILURE_TOAST_MS = 20_000;
+const CONFLICTS = {
+  BAD_VERSION: "Another client has changed or replaced this znode since you opened it. Nothing was changed: copy any input, cancel, and look at the znode again.",
+  NOT_EMPTY: "Another client has added children since you opened this dialog. Nothing was deleted: cancel, and look at the children.",
+};
 let toastTimer;
 
-function toast(text) {
-  show(byId("toast"), text);
+function toast(text, ms = TOAST_MS) {
+  const node = byId("toast");
+  // Showing the toast anew puts it above an open dialog.
+  node.togglePopover(false);
+  node.showPopover();
+  show(node, text);
   clearTimeout(toastTimer);
-  toastTimer = setTimeout(() => show(byId("toast")), TOAST_MS);
+  toastTimer = setTimeout(() => show(node), ms);
 }
 
 const field = (label, tag, attributes, ...children) =>
@@ -15,35 +24,65 @@ const note = (text) => element("p", { class: "muted" }, text);
 const aclField = (entries) => field("ACL, one scheme:id:permissions on each line", "textarea", { name: "acl", rows: 4, required: "" }, entries.join("\n"));
 const aclEntries = (text) => text.split("\n").map((line) => line.trim()).filter(Boolean);
 
+/** Shows that the dialog waits for the server. The input cannot change meanwhile, because the answer would discard the change. */
+function showWaiting(isWaiting) {
+  byId("form").ariaBusy = isWaiting || null;
+  for (const input of byId("fields").querySelectorAll("input, textarea")) input.readOnly = isWaiting;
+  show(byId("dialog-note"), isWaiting ? "Waiting for the server… Closing this dialog does not take back a change." : []);
+  show(byId("cancel"), isWaiting ? "Close" : "Cancel");
+}
+
+/** Makes Esc ask before it discards an edited value or ACL. */
+function guardInput() {
+  const inputs = [...byId("fields").querySelectorAll("input, textarea")];
+  const initial = inputs.map((input) => input.value);
+  const ask = (event) => {
+    if (!byId("fields").querySelector("textarea") || inputs.every((input, index) => input.value === initial[index])) return;
+    event.preventDefault();
+    if (!byId("form").ariaBusy) {
+      show(byId("dialog-note"), "Your input is not saved. Discard it?");
+      show(byId("cancel"), "Discard");
+    }
+    byId("cancel").focus();
+  };
+  // A browser lets a page refuse only the first of several cancel events. Phones send that event without a key.
+  document.onkeydown = (event) => void (event.key === "Escape" && !event.isComposing && ask(event));
+  byId("dialog").oncancel = ask;
+}
+
 /**
  * Opens the dialog. If `submit` throws, the dialog stays open with the message and all input. `submit` gets the fields, and a function `warn`
- * that throws unless the user has seen the warning for this input.
+ * that throws unless the user has seen the warning for this input. It returns the function to call after the dialog has closed, which learns
+ * whether the user has waited for the result. If not, another dialog may be open, and must stay untouched.
  */
 function openDialog(title, action, fields, submit) {
-  const [form, button] = [byId("form"), byId("submit")];
+  const [dialog, form, button] = [byId("dialog"), byId("form"), byId("submit")];
+  const isOpen = () => dialog.open && byId("fields").contains(fields[0]);
   let warned;
   const warn = (message) => {
     if (warned === message) return;
     warned = message;
-    show(button, `${action} anyway`);
+    if (isOpen()) show(button, `${action} anyway`);
     throw new Error(message);
   };
   form.oninput = () => {
+    if (form.ariaBusy) return;
     warned = null;
     show(button, action);
+    showWaiting(false);
   };
   form.onsubmit = async (event) => {
     event.preventDefault();
+    if (!submit) return dialog.close();
     if (form.ariaBusy) return;
-    form.ariaBusy = true;
-    try {
-      await submit?.(form.elements, warn);
-      byId("dialog").close();
-    } catch (error) {
-      const conflict = "Another client has changed this znode since you opened it. Nothing was written: copy your input, cancel, and look at the new version.";
-      show(byId("dialog-error"), error.code === "BAD_VERSION" ? conflict : error.message);
-    }
-    form.ariaBusy = null;
+    show(byId("dialog-error"));
+    showWaiting(true);
+    const [{ value: finish, reason: error }] = await Promise.allSettled([submit(form.elements, warn)]);
+    const hasWaited = isOpen();
+    if (hasWaited) showWaiting(false);
+    if (error) return hasWaited ? show(byId("dialog-error"), CONFLICTS[error.code] ?? error.message) : toast(`${title}: failed. ${error.message}`, FAILURE_TOAST_MS);
+    if (hasWaited) dialog.close();
+    finish(hasWaited);
   };
   show(byId("dialog-title"), title);
   show(byId("dialog-error"));
@@ -51,8 +90,16 @@ function openDialog(title, action, fields, submit) {
   button.className = action === "Delete" ? "bad" : "primary";
   byId("cancel").hidden = !submit;
   byId("fields").replaceChildren(...fields);
-  byId("dialog").showModal();
+  showWaiting(false);
+  guardInput();
+  dialog.showModal();
 }
+
+/** The last step of a dialog that has changed a znode. */
+const changed = (message, path) => (hasWaited) => {
+  toast(message);
+  reopenTree(hasWaited ? path : tree.path);
+};
 
 function useAccount(next) {
   account = next;
@@ -76,7 +123,7 @@ byId("login").onclick = () => {
     const login = await request("login", {}, { authorization });
     const remedy = login.mayEdit ? "" : " To edit with it, add it to an ACL or set admin.data.enabled=true.";
     if (!login.isKnown) warn(`No ACL and no superDigest names this user with this password.${remedy}`);
-    useAccount({ ...login, authorization });
+    return (hasWaited) => hasWaited && useAccount({ ...login, authorization });
   });
 };
 
@@ -84,9 +131,10 @@ byId("edit").onclick = () => {
   const [{ path, value }, editor] = [tree, editorFor(tree.value, shownFormat())];
   openDialog(`Edit ${path}`, "Save", [field(editor.label, "textarea", { name: "data", rows: 16 }, editor.text)], async ({ data }, warn) => {
     if (editor.isJson && jsonError(data.value)) warn(`This is no longer JSON: ${jsonError(data.value)}`);
-    const { stat } = await request(`data${encodePath(path)}`, { version: value.stat.version }, { method: "PUT", body: editor.parse(data.value) });
-    toast(`Saved as version ${stat.version}`);
-    reopenTree(path);
+    const seen = { version: value.stat.version, czxid: value.stat.czxid };
+    const [query, body] = value.isNull && !data.value ? [{ ...seen, json: true }, '{"data": null}'] : [seen, editor.parse(data.value)];
+    const { stat } = await request(`data${encodePath(path)}`, query, { method: "PUT", body });
+    return changed(`Saved as version ${stat.version}`, path);
   });
 };
 
@@ -106,20 +154,20 @@ byId("create").onclick = () => {
     if (!query.length) throw new Error("The ACL needs an entry, such as world:anyone:cdrwa.");
     if (kind.value !== "persistent") query.push([kind.value, ""]);
     const created = await request(`data${encodePath(childOf(path, child.value))}`, query, { method: "POST", body: data.value });
-    toast("Created");
-    reopenTree(created.path);
+    return changed("Created", created.path);
   });
 };
 
 byId("delete").onclick = () => {
   const { path, stat } = tree.znode;
-  const [recursive, fields] = [stat.numChildren > 0, [note("This cannot be undone.")]];
+  const recursive = stat.numChildren > 0;
+  const fields = [note("Only an administrator can undo this, and only while the server's history has the deleted znodes.")];
   const consent = `Also delete its ${counted(stat.numChildren, "child", "children")} and everything below`;
   if (recursive) fields.push(field(consent, "input", { type: "checkbox", required: "" }));
   openDialog(`Delete ${path}?`, "Delete", fields, async () => {
-    const { deleted = 1 } = await request(`data${encodePath(path)}`, { version: stat.version, recursive }, { method: "DELETE" });
-    toast(`Deleted ${counted(deleted, "znode")}`);
-    reopenTree(parentOf(path));
+    const query = { version: stat.version, czxid: stat.czxid, recursive, maxChildren: stat.numChildren };
+    const { deleted = 1 } = await request(`data${encodePath(path)}`, query, { method: "DELETE" });
+    return changed(`Deleted ${counted(deleted, "znode")}`, parentOf(path));
   });
 };
 
@@ -129,15 +177,14 @@ byId("edit-acl").onclick = () => {
   openDialog(`ACL of ${path}`, "Save", fields, async (input, warn) => {
     const entries = aclEntries(input.acl.value);
     if (!entries.some((entry) => /a[cdrw]*$/.test(entry))) warn("No entry has the admin permission: only the super user could change this ACL again.");
-    await request(`acl${encodePath(path)}`, { version: stat.aversion }, { method: "PUT", body: JSON.stringify(entries) });
-    toast("ACL saved");
-    reopenTree(path);
+    await request(`acl${encodePath(path)}`, { version: stat.aversion, czxid: stat.czxid }, { method: "PUT", body: JSON.stringify(entries) });
+    return changed("ACL saved", path);
   });
 };
 
 byId("help").onclick = () => {
   const keys = [
-    ["1 to 7", "Switch the view"],
+    ["1 to 8", "Switch the view"],
     ["/", "Search, or filter children"],
     ["g", "Go to a path, or search all names"],
     ["↑ ↓", "Move among children"],

@@ -1,33 +1,42 @@
-// The history of the znode in the tree, also of a deleted one, for those who may read the log. It is read only on request.
+// The history of the znode in the tree, also of a deleted one. It is read only on request, and the server decides who may read it.
 
-const HISTORY_LINES_MAX = 10;
-const HISTORY_CHARS_MAX = 300;
-const historyLoader = new Loader();
+/** The server shortens a difference to a few lines of about this length. */
+const DIFFERENCE_CHARS = 120;
+const DIFFERENCE_LINES = 10;
+const historyView = { isOpen: false, loader: new Loader() };
 
 function resetHistory() {
-  historyLoader.run(async () => {}, () => {});
-  byId("history").hidden = !account.mayReadHistory;
+  historyView.isOpen = false;
+  historyView.loader.run(async () => {}, () => {});
   show(byId("history-rows"));
   show(byId("history-note"), "Who changed or deleted this znode, from the log of this server.");
   show(byId("load-history"), "Show");
 }
 
-function valueLines(object) {
-  if (object?.base64) return [`(${size(atob(object.base64).length)}, not text: ${object.base64})`];
-  return object?.data ? object.data.split("\n") : [];
+/** The difference as `paddock history` prints it. If that may be shortened, the whole values follow. */
+function describeChange({ difference, before, data }) {
+  const tone = (line) => ({ "-": "bad", "+": "good" })[line[0]] ?? "muted";
+  const lines = difference.map((line) => element("div", { class: "difference" }, element("code", { class: tone(line) }, line)));
+  const values = [[before?.data, "bad"], [data, "good"]].filter(([text]) => text);
+  const isLong = values.some(([text]) => text.length > DIFFERENCE_CHARS || text.split("\n").length > DIFFERENCE_LINES);
+  if (!isLong) return lines;
+  return [...lines, element("details", {}, element("summary", {}, "Whole value"), values.map(([text, tone]) => element("pre", { class: tone }, text)))];
 }
 
-/** The lines that only one side has. If only their order differs, those that have moved. */
-function lineDifference(before, after) {
-  const isReordered = before.length === after.length && before.toSorted().join("\n") === after.toSorted().join("\n");
-  const side = (own, other, sign, tone) => {
-    const others = new Set(other);
-    const lines = own.filter((line, index) => (isReordered ? line !== other[index] : !others.has(line)));
-    const shown = lines.slice(0, HISTORY_LINES_MAX).map((line) => (line.length > HISTORY_CHARS_MAX ? `${line.slice(0, HISTORY_CHARS_MAX)}…` : line));
-    if (lines.length > shown.length) shown.push(`(${counted(lines.length - shown.length, "more line")})`);
-    return shown.map((line) => element("div", { class: tone }, code(`${sign} ${line}`)));
+function command(text) {
+  const [shown, button] = [code(text), element("button", {}, "Copy")];
+  button.onclick = () => {
+    // The clipboard API is missing on a page that came over plain HTTP from another host.
+    getSelection().selectAllChildren(shown);
+    toast(document.execCommand("copy") ? "Copied" : "The browser has refused. Copy the selected command yourself.");
   };
-  return [...side(before, after, "−", "bad"), ...side(after, before, "+", "good")];
+  return element("div", { class: "command" }, shown, button);
+}
+
+function describeUndo({ undo, isBeyondHistory }) {
+  if (!isBeyondHistory) return [". To undo it, run on this server's host:", command(undo)];
+  const sources = overview.status?.ensemble ? "another member or an archive" : "an archive";
+  return [`. This server's history lacks the state before it. To undo it, look at the history of ${sources}, or use paddock restore --path with a backup.`];
 }
 
 function author({ who, session, cause }) {
@@ -44,14 +53,10 @@ function showHistory({ changes, deletions, omitted, omittedDeletions, routines, 
     [dateTime(entry.time), element("div", { class: "muted" }, code(entry.zxid))], badge(what, tone), author(entry), difference,
   ])];
   const rows = [
-    ...changes.map((change) => row(change, change.op, change.op === "delete" ? "bad" : "", change.op === "setAcl"
-      ? lineDifference(change.before?.acl ?? [], change.acl)
-      : lineDifference(valueLines(change.before), valueLines(change)))),
+    ...changes.map((change) => row(change, change.op, change.op === "delete" ? "bad" : "", describeChange(change))),
     ...deletions.map((deletion) => row(deletion, "deletion", "bad", [
       `${counted(deletion.count, deletion.isSequential ? "sequential znode" : "znode")} ${deletion.isWhole ? "of" : "below"} `, pathLink(deletion.path),
-      ...(deletion.isBeyondHistory
-        ? [". This server's history lacks the state before it. To undo it, look at the history of another member."]
-        : [". To undo it, run on this server's host:", element("div", {}, code(deletion.undo))]),
+      ...describeUndo(deletion),
     ])),
   ].sort(([one], [other]) => Number(BigInt(other.zxid) - BigInt(one.zxid)));
   const head = element("thead", {}, element("tr", {}, columns.map((name) => element("th", {}, name))));
@@ -63,7 +68,23 @@ function showHistory({ changes, deletions, omitted, omittedDeletions, routines, 
   show(byId("load-history"), "Refresh");
 }
 
-byId("load-history").onclick = () => {
+function showHistoryFailure({ code, message }) {
+  const needsLogin = ["LOGIN_REQUIRED", "NO_AUTH"].includes(code);
+  show(byId("history-rows"));
+  show(byId("history-note"), needsLogin ? "Only administrators may read the history. Log in as a super user, or with an identity in paddock.admin.identities." : message);
+}
+
+function loadHistory() {
+  historyView.isOpen = true;
   show(byId("history-note"), "Reading the log…");
-  historyLoader.run((get) => get("history", { path: tree.path }), showHistory, (error) => show(byId("history-note"), error.message));
-};
+  historyView.loader.run((get) => get("history", { path: tree.path }), showHistory, showHistoryFailure);
+}
+
+byId("load-history").onclick = loadHistory;
+// Browsers change the text that they copy, such as a no-break space to a space.
+document.addEventListener("copy", (event) => {
+  const selected = [...document.querySelectorAll(".command code")].find((node) => [getSelection().anchorNode, getSelection().focusNode].every((end) => node.contains(end)));
+  if (!selected) return;
+  event.clipboardData.setData("text/plain", selected.textContent);
+  event.preventDefault();
+});

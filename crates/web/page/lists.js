@@ -14,7 +14,7 @@ const LISTS = {
       Timeout: (row) => duration(row.timeoutMs),
       Connection: (row) => (row.address ? listLink("connections", row.id, row.address) : elsewhere(row.elsewhere)),
       Ephemerals: (row) => (row.hasEphemerals ? listLink("find", row.id, "show") : "–"),
-      Watches: (row) => (row.address ? listLink("watches", row.id, "show") : "–"),
+      Watches: (row) => (row.address ? listLink("watches", row.id, "show") : row.elsewhere ? `on server ${row.elsewhere.server}` : "unknown"),
     },
   },
   connections: {
@@ -47,11 +47,11 @@ const LISTS = {
     columns: { Path: ([path]) => pathLink(path), Children: ([, count]) => (count === null ? "no access" : number(count)) },
   },
 };
-const list = { view: null, loader: new Loader(), hasFailed: false };
+const list = { view: null, loader: new Loader(), hasFailed: false, isNew: false };
 
 function openList(view, text) {
   const { title, hint, columns } = LISTS[view];
-  list.view = view;
+  Object.assign(list, { view, isNew: true });
   Object.assign(byId("search"), { value: text, placeholder: hint });
   show(byId("list-title"), title);
   show(byId("columns"), element("tr", {}, Object.keys(columns).map((name) => element("th", { scope: "col" }, name))));
@@ -70,9 +70,12 @@ function loadList() {
   list.loader.run(
     (get) => get(list.view, { text }),
     ({ rows, count }) => {
-      if (!count) return showListNote(text ? "Nothing matches." : "There are none.");
+      const advice = list.view === "find" && text.includes("/") ? " The search compares single names, which have no slash. To open a path, type it in the Tree, beginning with /." : "";
+      if (!count) return showListNote(text ? `Nothing matches.${advice}` : "There are none.");
       show(byId("rows"), rows.map((row) => labelledRow(Object.keys(columns), Object.values(columns).map((cell) => cell(row)))));
       show(byId("row-count"), count > rows.length ? `${rows.length} of ${number(count)} rows. Search to see others.` : counted(count, "row"));
+      if (list.isNew) rescueFocus(byId("rows").querySelector("a"));
+      list.isNew = false;
     },
     (error) => {
       list.hasFailed = true;

@@ -19,17 +19,18 @@ function decoded(text) {
   }
 }
 
-/** Shows the view that the URL names: `#overview`, `#tree/PATH`, `#LIST/SEARCH`, `#roles/ROOT` or `#top/QUERY`. */
+/** Shows the view that the URL names: `#overview`, `#tree/PATH`, `#history/PATH`, `#LIST/SEARCH`, `#roles/ROOT` or `#top/QUERY`. */
 function route() {
   const [, view, rest] = location.hash.match(/^#?([^/]*)\/?(.*)$/);
   // The browser would scroll to an element whose id is in the URL.
-  const section = Object.hasOwn(LISTS, view) ? "list" : view === "tree" ? "tree" : ["roles", "top"].includes(view) ? `${view}-view` : "overview";
+  const section = Object.hasOwn(LISTS, view) ? "list" : ["tree", "history"].includes(view) ? "tree" : ["roles", "top"].includes(view) ? `${view}-view` : "overview";
   const tab = view === "find" ? "tree" : section === "overview" ? section : view;
   for (const node of document.querySelectorAll("section")) node.hidden = node.id !== section;
-  for (const link of byId("views").children) link.setAttribute("aria-current", link.hash === `#${tab}`);
-  document.title = `${section === "tree" ? `/${decoded(rest)}` : tab} · ${location.host} · Paddock`;
+  for (const link of byId("views").children) link.setAttribute("aria-current", link.hash.split("/")[0] === `#${tab}`);
+  const path = `/${decoded(rest).replace(/\/+$/, "")}`;
+  document.title = `${section === "tree" ? path : tab} · ${location.host} · Paddock`;
   if (section === "list") openList(view, decoded(rest));
-  else if (section === "tree") openTree(`/${decoded(rest)}`);
+  else if (section === "tree") openTree(path, view);
   else if (tab === "roles") openRoles(decoded(rest));
   else if (tab === "top") openTop(rest);
   else showOverview();
@@ -76,13 +77,13 @@ function startTheme() {
 
 function shortcut(key) {
   const isTree = !byId("tree").hidden;
-  if (/^[1-7]$/.test(key)) return () => byId("views").children[key - 1].click();
-  const action = (id) => isTree && tree.znode && account.mayEdit && (() => byId(id).click());
+  if (/^[1-8]$/.test(key)) return () => byId("views").children[key - 1].click();
+  const action = (id) => isTree && tree.view === "tree" && tree.znode && account.mayEdit && (() => byId(id).click());
   return {
     "?": () => byId("help").click(),
     "/": () => byId(isTree ? "filter" : "search").focus(),
     g: () => {
-      if (!isTree) location.hash = treeHash(tree.path);
+      if (!isTree) location.hash = browseHash(tree.path);
       byId("tree").hidden = false;
       byId("find-text").focus();
     },

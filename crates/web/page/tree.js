@@ -3,20 +3,36 @@
 const PERMISSIONS = { c: "create", d: "delete", r: "read", w: "write", a: "admin" };
 /** A longer list of children is fetched again only after this time. */
 const LONG_LIST_POLL_MS = 30_000;
-const tree = { path: "/", znode: null, value: null, format: null, loader: new Loader() };
-/** `cursors` has the last name of each page before the one that is shown. A stale list is begun anew, as after a login. */
-const listing = { path: "/", isStale: true, page: null, cursors: [], dueMs: 0, loader: new Loader() };
+/** The names that Curator, kazoo and Paddock give to a lock's contenders. Paddock's contenders have several znodes, and share slots. */
+const CONTENDER = /^(?:(?<owner>paddock-[^-]*-(?<slots>\d+)-)|.*)(?:lock-|latch-|__lock__|__WRIT__|(?<shared>__rlock__|__READ__))\d{10}$/s;
+/** `view` is "tree", or "history", which shows only the history beside the children. */
+const tree = { path: "/", view: "tree", exists: false, znode: null, value: null, format: null, loader: new Loader() };
+/**
+ * `position` has the parameter `after`, `at` or `before` of the page that is shown. A stale list is begun anew, as after a login.
+ * After a navigation, `hasMoved` is set until the list follows, `seeksSelection` until it shows the znode, and `wantsFocus` until it has offered the focus.
+ */
+const listing = { path: "/", isStale: true, hasMoved: false, seeksSelection: false, wantsFocus: false, page: null, position: {}, dueMs: 0, loader: new Loader() };
 
 const nameOf = (path) => path.split("/").at(-1) || "/";
+const browseHash = (path) => treeHash(path, tree.view);
 
-function openTree(path) {
-  Object.assign(tree, { path, znode: null, value: null, format: null });
+function openTree(path, view) {
+  Object.assign(tree, { path, view, znode: null, value: null, format: null });
+  Object.assign(listing, { hasMoved: true, seeksSelection: false });
   const names = path.split("/").filter(Boolean);
-  show(byId("crumbs"), pathLink("/"), names.map((name, index) => [index ? "/" : "", pathLink(`/${names.slice(0, index + 1).join("/")}`, name)]));
+  const crumb = (length) => element("a", { href: browseHash(`/${names.slice(0, length).join("/")}`) }, names[length - 1] ?? "/");
+  show(byId("crumbs"), crumb(0), names.map((_, index) => [index ? "/" : "", crumb(index + 1)]));
+  byId("tree").classList.toggle("history-only", view === "history");
+  // The two tabs lead to the same znode, but within the tree, its tab leads to the root.
+  byId("views").querySelector("[href^='#tree']").href = view === "tree" ? "#tree" : treeHash(path);
+  byId("views").querySelector("[href^='#history']").href = treeHash(path, "history");
+  // A focused Delete button must not come to mean another znode.
+  if (byId("znode").contains(document.activeElement)) document.activeElement.blur();
   // It still shows the znode before.
   byId("znode").inert = true;
   byId("value").scrollTop = 0;
   resetHistory();
+  if (view === "history") loadHistory();
   loadZnode();
 }
 
@@ -32,13 +48,13 @@ function loadZnode() {
     },
     ({ znode, value }) => {
       const isNewValue = !value || value !== tree.value;
-      Object.assign(tree, { znode, value });
+      Object.assign(tree, { exists: true, znode, value });
       showZnode();
       if (isNewValue) showValue();
       listChildren(znode.stat.numChildren ? path : parentOf(path));
     },
     (error) => {
-      Object.assign(tree, { znode: null, value: null });
+      Object.assign(tree, { exists: error.code === "NO_AUTH", znode: null, value: null });
       byId("znode").hidden = true;
       show(byId("znode-error"), error.message);
       listChildren(parentOf(path));
@@ -91,42 +107,89 @@ function showValue() {
 }
 
 function listChildren(path) {
-  if (path !== listing.path || listing.isStale) {
+  const { hasMoved } = listing;
+  // Back and Forward return to the filter and the page that the browser's history entry had.
+  const saved = hasMoved && history.state?.path === path ? history.state : null;
+  listing.hasMoved = false;
+  listing.seeksSelection ||= hasMoved && !saved && path !== tree.path;
+  listing.wantsFocus ||= hasMoved;
+  if (saved || path !== listing.path || listing.isStale) {
     Object.assign(listing, { path, isStale: false, page: null });
-    Object.assign(byId("filter"), { value: "", placeholder: `Filter children of ${nameOf(path)}` });
-    turnPage([]);
-  } else if (!listing.loader.isBusy) {
-    if (listing.page) showChildren();
-    if (Date.now() >= listing.dueMs) loadChildren();
+    Object.assign(byId("filter"), { value: saved?.text ?? "", placeholder: `Filter children of ${nameOf(path)}` });
+    return turnPage(saved?.position ?? {});
   }
+  if (hasMoved) rememberPage();
+  if (listing.loader.isBusy) return;
+  if (listing.page) showChildren();
+  if (listing.seeksSelection || Date.now() >= listing.dueMs) loadChildren();
 }
 
-function turnPage(cursors) {
-  listing.cursors = cursors;
+function rememberPage() {
+  const { path, position, hasMoved } = listing;
+  if (!hasMoved && !byId("tree").hidden) history.replaceState({ path, position, text: byId("filter").value }, "");
+}
+
+function turnPage(position) {
+  listing.position = position;
+  rememberPage();
   Object.assign(byId("children"), { scrollTop: 0, ariaBusy: true });
   show(byId("child-count"), "Loading…");
   loadChildren();
 }
 
+/** Turns to the page that has the opened znode, unless `page` has it. Returns whether it did. */
+function seekSelection({ rows, total }) {
+  const [name, filter] = [nameOf(tree.path), byId("filter")];
+  if (!listing.seeksSelection || rows.some(([other]) => other === name)) return false;
+  if (!name.includes(filter.value)) {
+    filter.value = "";
+    turnPage({});
+    return true;
+  }
+  listing.seeksSelection = false;
+  if (!tree.exists || rows.length === total) return false;
+  turnPage({ at: name });
+  return true;
+}
+
 function loadChildren() {
   listing.loader.run(
-    (get) => get("children", { path: listing.path, text: byId("filter").value, after: listing.cursors.at(-1) ?? "" }),
+    (get) => get("children", { path: listing.path, text: byId("filter").value, ...listing.position }),
     (page) => {
+      if (seekSelection(page)) return;
+      // The children on this page were deleted.
+      if (page.count && !page.rows.length) return turnPage({});
       Object.assign(listing, { page, dueMs: page.total > POLLED_ENTRIES_MAX ? Date.now() + LONG_LIST_POLL_MS : 0 });
       showChildren();
     },
     (error) => {
-      Object.assign(listing, { page: { rows: [], error }, dueMs: 0 });
+      Object.assign(listing, { page: { rows: [], count: 0, offset: 0, error }, dueMs: 0, seeksSelection: false });
       showChildren();
     },
   );
 }
 
+/** The names of the znodes that hold the lock, among the first children in the order of their sequence numbers. */
+function lockHolders(names) {
+  const contenders = names.map((name) => ({ name, groups: CONTENDER.exec(name)?.groups })).filter(({ groups }) => groups);
+  const queue = [...Map.groupBy(contenders, ({ name, groups }) => groups.owner ?? name).values()];
+  const isAdmitted = (ahead) => ahead.every(([{ groups }]) => groups.shared) || ahead.every(([{ groups }]) => ahead.length <= (groups.slots ?? 1));
+  return queue.filter((_, index) => isAdmitted(queue.slice(0, index + 1))).flat().map(({ name }) => name);
+}
+
+/** A long name is shortened before its sequence number. */
+function childName(name) {
+  const [, stem, sequence = ""] = name.match(/^(.*?)(\d{10})?$/s);
+  return element("span", { class: "grow" }, element("span", { class: "stem" }, stem), element("span", { class: "sequence" }, sequence));
+}
+
 function showChildren() {
-  const { path, cursors, page: { rows, count, total, more, error } } = listing;
+  const { path, page: { rows, count, total, offset, error } } = listing;
   const [box, hadFocus] = [byId("children"), byId("children").contains(document.activeElement)];
-  const row = (target, name, children) => element("a", { href: treeHash(target), title: name, tabindex: -1, "aria-current": target === tree.path },
-    element("span", { class: "grow" }, name), children === null ? badge("no access", "warning") : children ? badge(`${number(children)} ›`) : []);
+  const holders = offset === 0 && count === total ? lockHolders(rows.map(([name]) => name)) : [];
+  const row = (target, name, children) => element("a", { href: browseHash(target), title: name, tabindex: -1, "aria-current": target === tree.path },
+    childName(name), holders.includes(name) ? badge("holder", "good") : [],
+    children === null ? badge("no access", "warning") : children ? badge(`${number(children)} ›`) : []);
   const links = rows.map(([name, children]) => row(childOf(path, name), name, children));
   const up = path === "/" ? [] : [row(parentOf(path), "..")];
   // The list is one stop of the Tab key; arrows move within it.
@@ -135,17 +198,33 @@ function showChildren() {
   show(box, up, links);
   box.ariaBusy = null;
   if (hadFocus && !box.contains(document.activeElement)) box.querySelector("[tabindex='0']")?.focus();
+  listing.seeksSelection &&= !box.querySelector("[aria-current=true]");
+  if (listing.wantsFocus && !listing.seeksSelection) offerFocus(box.querySelector("[tabindex='0']"));
   show(byId("child-count"), error?.message ?? `${byId("filter").value ? `${number(count)} of ` : ""}${counted(total, "child", "children")}`);
-  const hidden = !more && !cursors.length;
-  Object.assign(byId("previous"), { hidden, disabled: !cursors.length });
-  Object.assign(byId("next"), { hidden, disabled: !more });
+  const hidden = rows.length >= count;
+  Object.assign(byId("previous"), { hidden, disabled: !offset });
+  Object.assign(byId("next"), { hidden, disabled: offset + rows.length >= count });
 }
 
-/** Shows a znode and its list anew, after a change by this page. */
+/** Ends a navigation. Scrolls only the list, so that the page stays where it is on a phone. */
+function offerFocus(link) {
+  listing.wantsFocus = false;
+  rescueFocus(link ?? byId("filter"));
+  if (!link) return;
+  const [outer, inner] = [link.parentNode, link].map((node) => node.getBoundingClientRect());
+  if (inner.top < outer.top || inner.bottom > outer.bottom) link.parentNode.scrollTop += inner.top - outer.top - outer.height / 2;
+}
+
+/** Shows a znode, its list and its history anew, after a change by this page. */
 function reopenTree(path) {
+  const { isOpen } = historyView;
   listing.dueMs = 0;
   if (path === tree.path) loadZnode();
-  else location.hash = treeHash(path);
+  else {
+    history.pushState(null, "", browseHash(path));
+    route();
+  }
+  if (isOpen) loadHistory();
 }
 
 byId("browser").onkeydown = (event) => {
@@ -157,16 +236,16 @@ byId("browser").onkeydown = (event) => {
     Home: () => links[0].focus(),
     End: () => links.at(-1).focus(),
     ArrowRight: () => event.target.click(),
-    ArrowLeft: () => (location.hash = treeHash(parentOf(listing.path))),
+    ArrowLeft: () => (location.hash = browseHash(parentOf(listing.path))),
   };
   const act = (index < 0 ? { ArrowDown: () => links.find((link) => link.tabIndex === 0)?.focus() } : inList)[event.key];
   if (!act || event.altKey || event.metaKey) return;
   event.preventDefault();
   act();
 };
-onTyping(byId("filter"), () => turnPage([]));
-byId("next").onclick = () => listing.page && turnPage([...new Set([...listing.cursors, listing.page.rows.at(-1)[0]])]);
-byId("previous").onclick = () => turnPage(listing.cursors.slice(0, -1));
+onTyping(byId("filter"), () => turnPage({}));
+byId("next").onclick = () => listing.page && turnPage({ after: listing.page.rows.at(-1)[0] });
+byId("previous").onclick = () => listing.page && turnPage({ before: listing.page.rows[0][0] });
 onChoice(byId("formats"), (format) => {
   tree.format = format;
   showValue();
@@ -181,5 +260,5 @@ byId("find").onsubmit = (event) => {
   const text = byId("find-text").value.trim();
   byId("find").reset();
   byId("find-text").blur();
-  if (text) location.hash = text.startsWith("/") ? treeHash(text.replace(/\/+$/, "")) : listHash("find", text);
+  if (text) location.hash = text.startsWith("/") ? browseHash(text) : listHash("find", text);
 };

@@ -21,6 +21,7 @@ pub(crate) struct Operation {
     op: OpCode,
     path: String,
     body: Vec<u8>,
+    czxid: Option<i64>,
 }
 
 pub(crate) fn check_path(path: &str) -> Result<(), Error> {
@@ -29,6 +30,23 @@ pub(crate) fn check_path(path: &str) -> Result<(), Error> {
     }
     let rule = "a path must begin with a slash, and must not have a trailing slash, empty name, . or .., control character or emoji";
     Err(Error::bad_request(&format!("{} is not the path of a znode: {rule}", quoted(path))))
+}
+
+/// Fails unless each path still has the znode that was created at its `czxid`. A version cannot tell, because it restarts at 0 when a znode
+/// is recreated. ZooKeeper's txns have no such condition, so the write must follow at once. An error has the index of its item.
+pub(crate) async fn check_czxids(session: &mut Session, expected: &[(&str, Option<i64>)]) -> Result<(), (usize, Error)> {
+    let Some(first) = expected.iter().position(|(_, czxid)| czxid.is_some()) else { return Ok(()) };
+    // The leader applies the write, and this server may still have the deleted znode.
+    session.sync(expected[first].0).await.map_err(|error| (first, error))?;
+    for (index, &(path, czxid)) in expected.iter().enumerate() {
+        let Some(czxid) = czxid else { continue };
+        let (_, stat) = session.acl(path).await.map_err(|error| (index, error))?;
+        if stat.czxid != czxid {
+            let message = format!("{}: the znode's czxid does not match, so it was deleted and created again; read it again", quoted(path));
+            return Err((index, Error::new(409, ErrorCode::BAD_VERSION.name(), &message)));
+        }
+    }
+    Ok(())
 }
 
 impl Operation {
@@ -50,18 +68,23 @@ impl Operation {
         if let Some(ttl_ms) = ttl_ms {
             ttl_ms.encode(&mut body);
         }
-        Ok(Self { op, path: path.to_owned(), body })
+        Ok(Self { op, path: path.to_owned(), body, czxid: None })
     }
 
     pub(crate) fn set(path: &str, data: Option<&[u8]>, version: i32) -> Result<Self, Error> {
         check_path(path)?;
         let body = SetDataRequest { path: Some(path.into()), data: data.map(Into::into), version }.to_vec();
-        Ok(Self { op: OpCode::SET_DATA, path: path.to_owned(), body })
+        Ok(Self { op: OpCode::SET_DATA, path: path.to_owned(), body, czxid: None })
     }
 
     pub(crate) fn delete(path: &str, version: i32) -> Result<Self, Error> {
         check_path(path)?;
-        Ok(Self { op: OpCode::DELETE, path: path.to_owned(), body: DeleteRequest { path: Some(path.into()), version }.to_vec() })
+        Ok(Self {
+            op: OpCode::DELETE,
+            path: path.to_owned(),
+            body: DeleteRequest { path: Some(path.into()), version }.to_vec(),
+            czxid: None,
+        })
     }
 
     fn of_json(value: Value) -> Result<Self, Error> {
@@ -75,14 +98,14 @@ impl Operation {
                 Self::create(path, data.as_deref(), &object)
             }
             Some("set") => {
-                object.only(&["op", "path", "data", "base64", "version"])?;
-                Self::set(path, json::parse_data(&object)?.as_deref(), object.version()?)
+                object.only(&["op", "path", "data", "base64", "version", "czxid"])?;
+                Ok(Self { czxid: object.czxid()?, ..Self::set(path, json::parse_data(&object)?.as_deref(), object.version()?)? })
             }
             Some(name @ ("delete" | "check")) => {
-                object.only(&["op", "path", "version"])?;
+                object.only(&["op", "path", "version", "czxid"])?;
                 // Check and delete requests have the same encoding.
                 let op = if name == "check" { OpCode::CHECK } else { OpCode::DELETE };
-                Ok(Self { op, ..Self::delete(path, object.version()?)? })
+                Ok(Self { op, czxid: object.czxid()?, ..Self::delete(path, object.version()?)? })
             }
             _ => Err(Error::bad_request("op must be create, set, delete or check")),
         }
@@ -125,6 +148,8 @@ fn at(index: usize, mut error: Error) -> Error {
 
 /// Executes all operations or none.
 pub(crate) async fn multi(session: &mut Session, operations: &[Operation]) -> Result<Vec<Value>, Error> {
+    let expected = Vec::from_iter(operations.iter().map(|operation| (operation.path.as_str(), operation.czxid)));
+    check_czxids(session, &expected).await.map_err(|(index, error)| at(index, error))?;
     let mut body = Vec::new();
     Multi::encode(&mut body, |multi| {
         for operation in operations {

@@ -73,6 +73,11 @@ impl Parameters {
         number.map(Some).ok_or_else(|| self.invalid(name, &format!("a whole number from {} to {}", range.start(), range.end())))
     }
 
+    /// The zxid at which a znode must have been created.
+    pub(crate) fn czxid(&self) -> Result<Option<i64>, Error> {
+        self.number("czxid", 0..=i64::MAX)
+    }
+
     /// The version that a znode must have; -1 is any. Versions wrap around to negative numbers.
     pub(crate) fn version(&self) -> Result<i32, Error> {
         Ok(self.number("version", i32::MIN.into()..=i32::MAX.into())?.map_or(-1, |version| version as i32))

@@ -7,7 +7,7 @@ use paddock_console::notation;
 use paddock_http::Response;
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::op_code::OpCode;
-use paddock_proto::records::client::{AddWatchRequest, GetAclRequest, GetAclResponse, GetDataResponse, RemoveWatchesRequest, SyncRequest};
+use paddock_proto::records::client::{AddWatchRequest, GetDataResponse, RemoveWatchesRequest};
 use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -54,7 +54,7 @@ impl Call<'_> {
             needs_sync |= self.session.zxid.0 < zxid;
         }
         if needs_sync {
-            self.session.call(OpCode::SYNC, self.path, &SyncRequest { path: Some(self.path.into()) }.to_vec()).await?;
+            self.session.sync(self.path).await?;
         }
         let result = if of_children { self.children(is_raw).await } else { self.data(is_raw).await };
         result.map_err(|mut error| {
@@ -93,14 +93,14 @@ impl Call<'_> {
         if !is_raw {
             let mut znode = json::znode(self.path, &stat);
             znode["more"] = page.has_more().into();
-            znode["children"] = page.names.into_keys().collect();
+            znode["children"] = page.rows().map(|(name, _)| name).collect();
             return Ok(json::response(200, znode, self.session.zxid));
         }
         // The raw format has no way to indicate that the list is incomplete.
         if page.has_more() && limit.is_none() {
             return Err(Error::bad_request(&format!("{} names do not fit into one response; page with limit and after", page.count)));
         }
-        Ok(self.raw("text/plain; charset=utf-8", page.names.into_keys().map(|name| name + "\n").collect::<String>().into()))
+        Ok(self.raw("text/plain; charset=utf-8", page.rows().flat_map(|(name, _)| [name, "\n"]).collect::<String>().into()))
     }
 
     /// Waits until the znode has changed after `zxid`, or until the deadline.
@@ -144,10 +144,9 @@ impl Call<'_> {
 
     async fn stat_and_acl(&mut self) -> Result<Value, Error> {
         check_path(self.path)?;
-        let reply = self.session.call(OpCode::GET_ACL, self.path, &GetAclRequest { path: Some(self.path.into()) }.to_vec()).await?;
-        let GetAclResponse { acl, stat } = Decode::decode(&mut Reader::new(&reply))?;
+        let (acl, stat) = self.session.acl(self.path).await?;
         let mut znode = json::znode(self.path, &stat);
-        znode["acl"] = json::acl(&acl.unwrap_or_default());
+        znode["acl"] = acl;
         Ok(znode)
     }
 

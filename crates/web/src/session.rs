@@ -8,15 +8,16 @@ use paddock_client::frames::{self, Ticket};
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::ids::Zxid;
 use paddock_proto::op_code::OpCode;
-use paddock_proto::records::client::ExistsRequest;
+use paddock_proto::records::client::{ExistsRequest, GetAclRequest, GetAclResponse, SyncRequest};
 use paddock_proto::records::data::Stat;
 use paddock_proto::reply::{NOTIFICATION_XID, PING_XID};
+use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::{Caller, Error};
+use crate::{Caller, Error, json};
 
 /// The session timeout that is asked for, and the longest wait for a reply.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -134,6 +135,17 @@ impl Session {
 
     pub(crate) async fn stat(&mut self, path: &str) -> Result<Stat, Error> {
         Ok(Stat::decode(&mut Reader::new(&self.read(OpCode::EXISTS, path).await?))?)
+    }
+
+    /// Returns the ACL as JSON, and the stat. Unlike [`Self::stat`], this also works with only the admin permission.
+    pub(crate) async fn acl(&mut self, path: &str) -> Result<(Value, Stat), Error> {
+        let reply = self.call(OpCode::GET_ACL, path, &GetAclRequest { path: Some(path.into()) }.to_vec()).await?;
+        let GetAclResponse { acl, stat } = Decode::decode(&mut Reader::new(&reply))?;
+        Ok((json::acl(&acl.unwrap_or_default()), stat))
+    }
+
+    pub(crate) async fn sync(&mut self, path: &str) -> Result<(), Error> {
+        self.call(OpCode::SYNC, path, &SyncRequest { path: Some(path.into()) }.to_vec()).await.map(drop)
     }
 
     /// Sends a ping. `zxid` stays unchanged, because it must describe the state that was last read.

@@ -41,12 +41,17 @@ impl Call<'_> {
         }
     }
 
-    /// Sets the value. Without a version a missing znode is created.
+    async fn check_czxid(&mut self) -> Result<(), Error> {
+        operation::check_czxids(self.session, &[(self.path, self.parameters.czxid()?)]).await.map_err(|(_, error)| error)
+    }
+
+    /// Sets the value. Without a version and a czxid, a missing znode is created.
     pub(crate) async fn put(&mut self, body: &[u8]) -> Written {
-        self.parameters.only(&["version", "parents", "json"])?;
+        self.parameters.only(&["version", "czxid", "parents", "json"])?;
         let data = self.value(body)?;
         let set = Operation::set(self.path, data.as_deref(), self.parameters.version()?)?;
-        let may_create = !self.parameters.0.contains_key("version");
+        let may_create = !self.parameters.0.contains_key("version") && !self.parameters.0.contains_key("czxid");
+        self.check_czxid().await?;
         // Check for existence first, because a failed set would cost a txn and appear as a failure in the audit log.
         if !(may_create && self.is_missing(self.path).await?) {
             match set.execute(self.session).await {
@@ -96,13 +101,23 @@ impl Call<'_> {
     }
 
     pub(crate) async fn delete(&mut self) -> Written {
-        self.parameters.only(&["version", "recursive"])?;
+        self.parameters.only(&["version", "czxid", "recursive", "maxChildren"])?;
+        let children_max = self.parameters.number("maxChildren", 0..=i32::MAX.into())?;
         let delete = Operation::delete(self.path, self.parameters.version()?)?;
         // The server refuses to delete the root.
         if !self.parameters.flag("recursive")? || self.path == "/" {
+            self.check_czxid().await?;
             return Ok((200, delete.execute(self.session).await?));
         }
         let below = self.descendants().await?;
+        self.check_czxid().await?;
+        // A child that is created after the listing makes the multi fail.
+        let children = below.iter().filter(|path| path.rfind('/') == Some(self.path.len())).count();
+        if let Some(expected) = children_max.filter(|&expected| children as i64 > expected) {
+            let message =
+                format!("{}: the znode has {children} children, but maxChildren is {expected}; list them again", quoted(self.path));
+            return Err(Error::new(409, ErrorCode::NOT_EMPTY.name(), &message));
+        }
         let all = below.iter().rev().map(|path| Operation::delete(path, -1)).chain([Ok(delete)]).collect::<Result<Vec<_>, _>>()?;
         operation::multi(self.session, &all).await?;
         Ok((200, json!({"path": self.path, "deleted": all.len()})))
@@ -116,13 +131,13 @@ impl Call<'_> {
         let mut parents = vec![self.path.to_owned()];
         while let Some(parent) = parents.pop() {
             let children = self.caller.children(&parent, Selection::new("", "", SUBTREE_ZNODES_MAX - found.len())).await?;
-            bytes += children.names.keys().map(|name| parent.len() + 1 + name.len()).sum::<usize>();
+            bytes += children.rows().map(|(name, _)| parent.len() + 1 + name.len()).sum::<usize>();
             if children.has_more() || bytes > self.caller.frame_bytes_max() {
                 let limit = format!("{SUBTREE_ZNODES_MAX} znodes, with paths that fit into jute.maxbuffer");
                 let message = format!("{}: one request deletes at most {limit}; use `paddock cli deleteall`", quoted(self.path));
                 return Err(Error::new(413, "TOO_LARGE", &message));
             }
-            for (name, child_count) in children.names {
+            for (name, child_count) in children.rows() {
                 let path = format!("{parent}/{name}");
                 parents.extend((child_count > Some(0)).then(|| path.clone()));
                 found.push(path);
@@ -132,10 +147,11 @@ impl Call<'_> {
     }
 
     pub(crate) async fn put_acl(&mut self, body: &[u8]) -> Written {
-        self.parameters.only(&["version"])?;
+        self.parameters.only(&["version", "czxid"])?;
         check_path(self.path)?;
         let acl = json::parse_acl(&json::parse(body)?)?;
         let request = SetAclRequest { path: Some(self.path.into()), acl: Some(acl), version: self.parameters.version()? };
+        self.check_czxid().await?;
         let reply = self.session.call(OpCode::SET_ACL, self.path, &request.to_vec()).await?;
         Ok((200, json::znode(self.path, &Stat::decode(&mut Reader::new(&reply))?)))
     }

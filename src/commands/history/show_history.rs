@@ -14,9 +14,9 @@ use crate::commands::locate::ADMIN_VARIABLE;
 use crate::commands::outcome::{BackupReport, Result};
 use crate::console;
 use crate::console::quoting::quoted;
-use crate::history::records::{ChangeRecord, DeletionRecord, ReportRecord, RoutineRecord, TxnEntry, ZnodeContent, to_json};
+use crate::history::difference;
+use crate::history::records::{DeletionRecord, ReportRecord, RoutineRecord, TxnEntry, to_json};
 use crate::history::report::ReportQuery;
-use crate::shell::subtree::value_diff;
 use crate::times::Times;
 
 const EXAMPLES: &str = "\
@@ -72,10 +72,6 @@ fn text(text: &str) -> String {
     text.replace('\n', "\u{fffd}")
 }
 
-fn data(content: Option<&ZnodeContent>) -> Option<Vec<u8>> {
-    content?.data.as_ref()?.bytes()
-}
-
 fn author<T>(entry: &TxnEntry<T>, cause: Option<&str>) -> String {
     let by = match cause {
         Some("unused") => return "by the server: an empty container, or an expired TTL".to_owned(),
@@ -90,27 +86,6 @@ fn author<T>(entry: &TxnEntry<T>, cause: Option<&str>) -> String {
     format!("{by} {logins} from {}, session {session}{member}", text(&who.address))
 }
 
-fn details(change: &ChangeRecord) -> Vec<String> {
-    let acl = |sign, content: Option<&ZnodeContent>| {
-        let entries = content?.acl.as_ref().filter(|entries| !entries.is_empty())?;
-        Some(format!("{sign} ACL {}", text(&entries.join(","))))
-    };
-    let before = change.before.as_ref();
-    let after = Some(&change.after);
-    match change.op.as_str() {
-        "setAcl" => acl('-', before).into_iter().chain(acl('+', after)).collect(),
-        "set" if before.is_none() => [vec!["- (not in the history)".to_owned()], value_diff::lines(None, data(after).as_deref())].concat(),
-        "set" if data(before) == data(after) => vec!["the same value".to_owned()],
-        "set" => value_diff::lines(data(before).as_deref(), data(after).as_deref()),
-        _ => {
-            let [old, new] = [before, after].map(|content| data(content).filter(|data| !data.is_empty()));
-            let is_open = change.after.acl.as_ref().is_some_and(|entries| *entries == ["world:anyone:cdrwa"]);
-            let acl = acl('+', after).filter(|_| !is_open);
-            value_diff::lines(old.as_deref(), new.as_deref()).into_iter().chain(acl).collect()
-        }
-    }
-}
-
 fn render(report: &ReportRecord) -> String {
     let times = Times::local();
     let mut out = String::new();
@@ -121,7 +96,7 @@ fn render(report: &ReportRecord) -> String {
         let change = &entry.what;
         let [zxid, op, path] = [&entry.zxid, &change.op, change.path.as_deref().unwrap_or_default()].map(text);
         let _ = writeln!(out, "{}  {zxid}  {op} {path}\n    {}", times.own(entry.time), author(entry, change.cause.as_deref()));
-        details(change).iter().for_each(|line| _ = writeln!(out, "    {line}"));
+        difference::lines(change).iter().for_each(|line| _ = writeln!(out, "    {}", text(line)));
     }
     if report.changes.is_empty() {
         let since = report.since.map_or_else(String::new, |since_ms| format!(" since {}", times.own(since_ms)));

@@ -17,7 +17,7 @@ use crate::history::documents::{FeedDocument, GoneDocument};
 use crate::history::feed::{self, FeedError, FeedPage, Selection};
 use crate::history::records::to_json;
 use crate::history::removed::{DeletionId, Removed};
-use crate::history::{self, Files, HistorySource, Moment, Subtree, report};
+use crate::history::{self, Files, HistorySource, Moment, Subtree, difference, report};
 use crate::ids::Zxid;
 use crate::proto::path;
 use crate::server::clock::wall_ms;
@@ -258,11 +258,16 @@ impl HistoryRoutes {
             .map_err(|why| Error::new(500, "UNREADABLE", &why))?;
         let answer = writers::of_ensemble(Arc::clone(&self.services), report.sessions()).await;
         let reloader = Arc::clone(&self.services.reloader);
+        let is_for_page = parameters.0.path.starts_with("/page/");
         let respond = move || {
             let file = reloader.source.lock().file.as_deref().and_then(|file| std::path::absolute(file).ok());
             report.add_undo_commands(&format!("--config {}", quoted(&file.unwrap_or_else(|| "zoo.cfg".into()).to_string_lossy())));
             report.add_writers(answer);
-            Response::json(200, &to_json(&report))
+            let mut document = to_json(&report);
+            for (index, change) in report.changes.iter().enumerate().filter(|_| is_for_page) {
+                document["changes"][index]["difference"] = difference::lines(&change.what).into();
+            }
+            Response::json(200, &document)
         };
         Ok(blocking(respond).await)
     }

@@ -35,7 +35,6 @@ mod survey;
 mod target;
 mod transfer;
 mod tree;
-pub mod value_diff;
 mod walk;
 mod watch;
 

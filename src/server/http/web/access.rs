@@ -120,10 +120,7 @@ pub(super) async fn require_editor(caller: &HttpCaller) -> Result<(), Error> {
 pub(super) async fn login(caller: HttpCaller) -> Result<Value, Error> {
     let is_known = is_known(&caller).await?;
     let may_edit = is_known || caller.services.settings.http.data_enabled;
-    // The page never sends `Authorization: ip`, so the history routes ignore the visitor's address.
-    let logins = Vec::from_iter(caller.identities.iter().filter(|identity| identity.scheme != "ip").cloned());
-    let may_read_history = caller.services.settings.http.changes_enabled && authorization::is_administrator(&caller.services, &logins);
-    Ok(json!({"user": user_name(logged_in(&caller)?), "isKnown": is_known, "mayEdit": may_edit, "mayReadHistory": may_read_history}))
+    Ok(json!({"user": user_name(logged_in(&caller)?), "isKnown": is_known, "mayEdit": may_edit}))
 }
 
 #[cfg(test)]

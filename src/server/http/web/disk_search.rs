@@ -131,7 +131,7 @@ mod tests {
             selection.to_json()
         };
         let found = in_two_steps(&|after, selection| search.find(None, after, selection));
-        assert_eq!(found, json!({"rows": [["/a/n0", 0]], "count": STEP_UNITS + 2, "more": true}), "with /zookeeper/config");
+        assert_eq!(found, json!({"rows": [["/a/n0", 0]], "count": STEP_UNITS + 2, "offset": 0}), "with /zookeeper/config");
         let listed = in_two_steps(&|after, selection| assert_eq!(search.children("/a", after, selection), Ok(STEP_UNITS as u32 + 1)));
         assert_eq!(listed["count"], STEP_UNITS + 1);
         let mut page = Selection::new("a", "", 9);

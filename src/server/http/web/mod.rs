@@ -15,7 +15,7 @@ mod visible_paths;
 use std::sync::Arc;
 
 use paddock_http::{HttpThread, Method, Request, Response, blocking};
-use paddock_web::{Api, Error, Pending, Selection};
+use paddock_web::{Api, Error, PagePosition, Pending, Selection};
 use serde_json::Value;
 
 pub(super) use self::access::report_reader;
@@ -83,7 +83,7 @@ impl Web {
         let caller = access::admit(&self.services, &request).await?;
         let work: Pending<Value> = match (resource.as_str(), caller.clone()) {
             ("login", caller) => Box::pin(access::login(caller)),
-            ("children", caller) => Box::pin(children(caller, path, Selection::new(&text, &after, ROWS_MAX))),
+            ("children", caller) => Box::pin(children(caller, path, Selection::for_page(&text, position(&request), ROWS_MAX))),
             ("find", caller) => Box::pin(search::find(caller, text)),
             ("sessions", caller) => Box::pin(lists::sessions(caller, text)),
             ("connections", caller) => Box::pin(lists::connections(caller, text)),
@@ -94,6 +94,12 @@ impl Web {
         };
         self.api.if_served(&caller, work).await
     }
+}
+
+fn position(request: &Request) -> PagePosition<'_> {
+    let at = request.query("at").map(PagePosition::At);
+    let before = request.query("before").map(PagePosition::Before);
+    at.or(before).unwrap_or(PagePosition::After(request.query("after").unwrap_or_default()))
 }
 
 async fn children(caller: HttpCaller, path: String, selection: Selection) -> Result<Value, Error> {

@@ -5,15 +5,16 @@ use std::io::{self, BufWriter};
 use std::path::Path;
 
 use paddock_client::session::Session;
+use paddock_console::value_diff;
 use paddock_proto::records::data::{Acl, Stat};
 
 use super::PastZnode;
 use crate::output::printable;
+use crate::subtree::acl_text;
 use crate::subtree::json_writer::JsonWriter;
 use crate::subtree::overwrite::{WriteOrder, is_authenticated};
 use crate::subtree::record::{ZnodeRecord, parent};
 use crate::subtree::walk::{Extent, Walk, WalkStep, Znode, full_path};
-use crate::subtree::{acl_text, value_diff};
 
 /// The maximum number of creates used to raise sequence counters.
 const FILLERS_MAX: u64 = 10_000_000;

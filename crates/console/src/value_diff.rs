@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::output::printable;
+use crate::notation::printable;
 
 /// The maximum number of lines shown for each value.
 const LINES_MAX: usize = 10;
@@ -37,22 +37,23 @@ pub fn lines(old: Option<&[u8]>, new: Option<&[u8]>) -> Vec<String> {
         // Only the order differs.
         (gone, come) = old.iter().zip(&new).filter(|(old, new)| old != new).unzip();
     }
-    let skipped = match (&gone[..], &come[..]) {
-        ([gone], [come]) if gone.len().max(come.len()) > CHARS_MAX => {
+    let skipped_at = |index: usize| match (gone.get(index), come.get(index)) {
+        (Some(gone), Some(come)) if gone.len().max(come.len()) > CHARS_MAX => {
             gone.chars().zip(come.chars()).take_while(|(gone, come)| gone == come).count().saturating_sub(CONTEXT_CHARS)
         }
         _ => 0,
     };
-    let side = |sign: char, lines: Vec<&String>| {
-        let show = |line: &&String| {
+    let side = |sign: char, lines: &[&String]| {
+        let show = |(index, line): (usize, &&String)| {
+            let skipped = skipped_at(index);
             let mut chars = line.chars().skip(skipped);
             let shown: String = chars.by_ref().take(CHARS_MAX).collect();
             format!("{sign} {}{shown}{}", if skipped > 0 { "…" } else { "" }, if chars.next().is_some() { "…" } else { "" })
         };
         let more = (lines.len() > LINES_MAX).then(|| format!("{sign} ({} more lines)", lines.len() - LINES_MAX));
-        lines.iter().take(LINES_MAX).map(show).chain(more).collect::<Vec<_>>()
+        lines.iter().take(LINES_MAX).enumerate().map(show).chain(more).collect::<Vec<_>>()
     };
-    [side('-', gone), side('+', come)].concat()
+    [side('-', &gone), side('+', &come)].concat()
 }
 
 #[cfg(test)]
@@ -76,6 +77,7 @@ mod tests {
     fn long_values_are_cut_around_the_difference() {
         let (same, shown) = ("é".repeat(500), "é".repeat(CONTEXT_CHARS));
         assert_eq!(of(&format!("{same}1"), &format!("{same}2")), [format!("- …{shown}1"), format!("+ …{shown}2")]);
+        assert_eq!(of(&format!("a\n{same}1"), &format!("b\n{same}2"))[3], format!("+ …{shown}2"));
         assert_eq!(of("", &"x\n".repeat(50)).last().map(String::as_str), Some("+ (41 more lines)"));
     }
 }
