@@ -18,6 +18,7 @@ class Difference:
         return all(re.search(pattern, text) for pattern, text in patterns)
 
 
+USAGE = r"^\n(addWatch|create|deleteall|reconfig|removewatches|setquota) \S*(-|path).*$"
 SHELLS = (
     Difference(
         "the usage line takes the place of the names of Java classes",
@@ -49,9 +50,16 @@ SHELLS = (
     Difference("a file that cannot be read is named once", line="^reconfig -file", theirs="Error processing", ours="Error processing"),
     Difference("a refused reconfig names the cause", line="^reconfig", theirs=r"(permission|not valid) : ?$", ours=r" : \w"),
     Difference("null is not printed as base64 or a table", line="^get -[bx] /c$", ours="^null\n$"),
-    Difference("a value of two words without quotes is refused", line="^set /c/one two words", ours="in quotes"),
+    Difference("usage lines list all flags, in one notation", theirs=USAGE, ours=USAGE),
+    Difference("a surplus word is refused", line=r"(two words|/other|extra|on off|^reconfig a b)$", ours="^\nToo many arguments"),
+    Difference("a read warns about a surplus word", line=r"^(get|ls|whoami|config).* (x|b|extra)$", ours="ignores the surplus words"),
+    Difference("a repeated option is refused", line=r" (-\w) (.* )?\1 ", ours="^\n-. may be given only once"),
+    Difference("an empty ACL is refused", line=' ""$', ours="^\nThe argument acl must not be empty"),
+    Difference("`addauth` needs credentials", line="^addauth digest$", ours="^\naddauth scheme auth$"),
+    Difference("ZooKeeper 3.4's `ls2` is a command", line="^ls2 ", theirs="Command not found", ours=r"^\[.*\]\ncZxid"),
     Difference("a negative number is no number of the history", line="^redo -1$", ours="redo cmdno"),
     Difference("`redo` without a number is an error", line="^redo$", ours="redo cmdno"),
+    Difference("a wrong mode is named", line="^addWatch -m NONSENSE", ours="takes PERSISTENT or PERSISTENT_RECURSIVE"),
     Difference("printwatches takes on or off", line="^printwatches maybe", ours="takes on or off"),
     Difference("errors of single znodes are on standard error", line="^setAcl -R", ours="^\nInsufficient permission"),
     Difference(

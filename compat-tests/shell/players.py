@@ -1,20 +1,19 @@
-"""Two shells that are fed line by line through a pipe: Java's zkCli and `paddock cli`. Each gives the answer to one line at a time."""
+"""Two shells that are fed line by line: Java's zkCli and `paddock cli`. Each gives the answer to one line at a time."""
 
 import contextlib
 import os
+import pty
 import re
 import select
 import subprocess
 import time
+import tty
 
 from testkit import deps, stage
 
 MAIN = "org.apache.zookeeper.ZooKeeperMain"
 ENVIRONMENT = {**os.environ, "LC_ALL": "C.UTF-8", "TZ": "UTC"}
 PROMPT = re.compile(rb"\[zk: [^\n]*?\(\w+\) \d+\] ")
-# A line that is no command: the answer shows that everything before it has been printed.
-MARKER = b'"\n'
-MARKED = b'the quote " at character 1 is not closed\n'
 SECONDS = 60
 
 
@@ -34,28 +33,30 @@ class Player:
     def __init__(self, server):
         self.server = server
         self.process = None
+        self.keyboard = None
 
     def start(self):
-        pipe = subprocess.PIPE
-        self.process = subprocess.Popen(self.command(), stdin=pipe, stdout=pipe, stderr=pipe, env=ENVIRONMENT)
+        self.keyboard, stdin = self.open_input()
+        self.process = subprocess.Popen(self.command(), stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=ENVIRONMENT)
+        os.close(stdin)
         for stream in (self.process.stdout, self.process.stderr):
             os.set_blocking(stream.fileno(), False)
-        self.ready()
+        self.read_until(lambda out, _: PROMPT.search(out))
 
     def play(self, line):
         """The texts on both streams, and whether the line has ended the shell."""
         if self.process is None:
             self.start()
-        out, err = self.answer(line.encode() + b"\n")
+        self.send(line.encode() + b"\n")
+        out, err = self.read_until(lambda out, _: PROMPT.search(out))
         ended = self.process.poll() is not None
         if ended:
             self.close()
-        return out.decode(errors="replace"), err.decode(errors="replace"), ended
+        return PROMPT.sub(b"", out).decode(errors="replace"), err.decode(errors="replace"), ended
 
     def send(self, data):
         with contextlib.suppress(BrokenPipeError):
-            self.process.stdin.write(data)
-            self.process.stdin.flush()
+            os.write(self.keyboard, data)
 
     def read_until(self, is_complete):
         """Reads both streams until they are complete, or the shell has ended; then what is left in the pipes."""
@@ -83,9 +84,9 @@ class Player:
         if self.process:
             self.process.kill()
             self.process.wait(SECONDS)
-            for stream in (self.process.stdin, self.process.stdout, self.process.stderr):
-                with contextlib.suppress(BrokenPipeError):
-                    stream.close()
+            os.close(self.keyboard)
+            self.process.stdout.close()
+            self.process.stderr.close()
             self.process = None
 
 
@@ -95,25 +96,18 @@ class Java(Player):
     def command(self):
         return java_command(self.server, "-waitforconnection")
 
-    def ready(self):
-        self.read_until(lambda out, _: PROMPT.search(out))
-
-    def answer(self, line):
-        self.send(line)
-        out, err = self.read_until(lambda out, _: PROMPT.search(out))
-        return PROMPT.sub(b"", out), err
+    def open_input(self):
+        reader, writer = os.pipe()
+        return writer, reader
 
 
 class Paddock(Player):
-    """The shell under test prints no prompt into a pipe."""
+    """The shell under test prints a prompt, and continues after a malformed line, only if its input is a terminal."""
 
     def command(self):
         return paddock_command(self.server)
 
-    def ready(self):
-        pass
-
-    def answer(self, line):
-        self.send(line + MARKER)
-        out, err = self.read_until(lambda _, err: MARKED in err)
-        return out, err.replace(MARKED, b"")
+    def open_input(self):
+        keyboard, terminal = pty.openpty()
+        tty.setraw(terminal)
+        return keyboard, terminal

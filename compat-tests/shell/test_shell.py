@@ -30,6 +30,22 @@ ONE_SHOTS = (
     ["nonsense"],
     ["ls"],
 )
+# A script's first line, and whether its second line takes effect in zkCli and in Paddock's shell.
+SCRIPTS = (
+    ("# a comment", True, True),
+    ("get /none", True, True),
+    ("get /zookeeper a b", True, True),
+    ("set -v x /none 1", False, False),
+    ("connect HOST/stage/", False, False),
+    ("addauth digest", False, False),
+    ("addauth nosuch x", False, False),
+    ("nosuch", True, False),
+    ("ls", True, False),
+    ("create relative", True, False),
+    ("deleteall /none /other", True, False),
+    ("delete -v 1 -v 2 /none", True, False),
+    ('addauth digest ""', True, False),
+)
 EVENT = re.compile(r"^WatchedEvent (.*)$")
 Answer = collections.namedtuple("Answer", "out err events")
 
@@ -199,6 +215,17 @@ def test_one_shot_commands_have_the_same_answers_and_exit_statuses(server):
             answers[-1].append((arguments, printed, done.stderr.splitlines()[-1:], done.returncode))
     for java, paddock in zip(*answers, strict=True):
         assert java == paddock
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("line", "in_zkcli", "in_paddock"), SCRIPTS)
+def test_scripts_stop_where_the_manual_says(server, line, in_zkcli, in_paddock):
+    script = f"{server.fill(line)}\ncreate -s /next-\n"
+    for command, continues in ((players.java_command, in_zkcli), (players.paddock_command, in_paddock)):
+        done = subprocess.run(command(server.address), input=script, capture_output=True, text=True, timeout=players.SECONDS, check=False)
+        assert ("Created /next-" in done.stderr) == continues, done
+        # zkCli's status after rejected credentials depends on a race.
+        assert command is players.java_command or (done.returncode == 0) == continues, done
 
 
 def test_a_one_shot_command_is_ten_times_as_fast_as_in_zkcli(server):

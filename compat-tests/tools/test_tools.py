@@ -56,7 +56,7 @@ def test_a_terminal_gets_advice_and_a_script_gets_zkcli_messages(server):
     assert "Command not found: rm; `delete PATH`" in text and "chroot" in text and "addWatch" not in text, text
     assert "Node does not exist: /a; `create -p`" in text, text
     assert cli(server, "create", "/a/b/c", code=1) == "Node does not exist: /a/b/c\n"
-    assert cli(server, input="rm\n", code=127).endswith("Command not found: Command not found rm\n")
+    assert cli(server, "rm", code=127).endswith("Command not found: Command not found rm\n")
     assert "Command not found" not in cli(server, input="exit\nrm\n")
 
 

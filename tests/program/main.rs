@@ -1,7 +1,6 @@
 //! Tests that run the `paddock` binary as a child process. They share one test binary to save link time.
 
 mod bench;
-mod copied_queues;
 mod dev;
 mod endless_files;
 mod failed_login;
@@ -22,6 +21,6 @@ mod process;
 #[expect(dead_code, reason = "only one release's data directories are needed here")]
 mod records;
 mod session;
-mod shell_exit;
+mod shell;
 mod switch;
 mod watch;

@@ -27,7 +27,9 @@ EXAMPLES
   echo 'create /a 1' | paddock cli                       commands from standard input, one per line
   PADDOCK_AUTH=digest:alice:secret paddock cli get /a    keeps the password out of the process list
 
-The exit code is that of the last command: 0, 1 for a failure, 127 for an unknown command; 2 stands for wrong arguments.
+The exit status is that of the last command: 0, 1 for a failure, 3 for an incomplete copy, 127 for an unknown command.
+Status 2 stands for wrong options of the shell itself. A script stops at Ctrl-C, at a malformed line, and when connect,
+addauth, cp, import or export fails.
 
 In a file or a pipe, znode data is written byte for byte, followed by a newline. On a terminal, control characters are
 escaped.";
@@ -55,9 +57,12 @@ pub struct Arguments {
     /// Format of results.
     #[arg(long, env = "PADDOCK_OUTPUT", value_enum, value_name = "FORMAT", default_value_t = Format::Text)]
     pub(crate) output: Format,
-    /// Prints results as JSON: the same as --output json.
+    /// Prints results as JSON. It takes precedence over --output.
     #[arg(long)]
     pub(crate) json: bool,
+    /// Ends a script at its first failure, even if that is a refusal by the server such as "Node already exists".
+    #[arg(long)]
+    pub(crate) stop_on_error: bool,
     /// A command with its arguments. Without it, commands are read from standard input.
     #[arg(value_name = "COMMAND", trailing_var_arg = true)]
     pub(crate) command: Vec<String>,

@@ -18,7 +18,7 @@ use parking_lot::{Condvar, MappedMutexGuard, Mutex, MutexGuard};
 
 use super::args::Arguments;
 use super::failure::Failure;
-use super::output::{Format, Stream, printable};
+use super::output::{Format, Stream, printable, unwritten};
 use super::properties;
 
 /// Lines kept for `history` and `redo`.
@@ -66,6 +66,8 @@ impl fmt::Display for State {
 pub(crate) struct Context {
     pub(super) shared: Arc<Shared>,
     history: Mutex<History>,
+    /// Why a watch event could not be printed.
+    print_failure: Arc<Mutex<Option<Failure>>>,
     /// Set by Ctrl-C while a command runs; the command then ends with `Failure::Stopped`.
     pub interrupted: Arc<AtomicBool>,
     /// Format of results.
@@ -136,14 +138,16 @@ impl Context {
         let usage = Usage::Shell(&java, options.connect_timeout);
         options.transport = target::transport(connect, &hosts, None, usage).map_err(Failure::Message)?;
         let link = Link { server: connect.server().to_owned(), options, ..Link::default() };
+        let print_failure = Arc::new(Mutex::new(None));
+        let failure = Arc::clone(&print_failure);
         let shared = Shared {
             link: Mutex::new(link),
             opened: Condvar::new(),
             print_watches: AtomicBool::new(true),
-            printer: Mutex::new(Arc::new(print_plainly)),
+            printer: Mutex::new(Arc::new(move |stream: Stream, text: &str| print_plainly(stream, text, &failure))),
             takes_lines: AtomicBool::new(false),
         };
-        Ok(Self { shared: Arc::new(shared), history: Mutex::default(), interrupted, format: arguments.format() })
+        Ok(Self { shared: Arc::new(shared), history: Mutex::default(), print_failure, interrupted, format: arguments.format() })
     }
 
     /// Records that commands are read from standard input, which therefore cannot supply znode data.
@@ -164,7 +168,7 @@ impl Context {
     pub(crate) fn session(&self) -> Result<SessionGuard<'_>, Failure> {
         let mut link = self.shared.link.lock();
         if link.is_closed {
-            return Err(Failure::Message("Not connected".to_owned()));
+            return Err(Failure::Prevented("Not connected".to_owned()));
         }
         if link.session.is_none() {
             link.session = Some(open(&link.server, &link.all_options())?);
@@ -242,14 +246,12 @@ impl Context {
         })
     }
 
-    /// Closes the session, which deletes its ephemeral znodes. If `next` is given, the next command uses that connection string.
+    /// Closes the session, which deletes its ephemeral znodes. If `next` is given, the next command uses that connection string, even
+    /// an invalid one, so that no command meant for another ensemble reaches the current one.
     ///
     /// # Errors
-    /// When `next` is invalid, or the server does not confirm the close. In the latter case, the session expires after its timeout.
+    /// When the server does not confirm the close. The session then expires after its timeout.
     pub(crate) fn close(&self, next: Option<&str>) -> Result<(), Failure> {
-        if let Some(server) = next {
-            servers::parse_unexpanded(server).map_err(|error| Failure::Message(error.to_string()))?;
-        }
         let mut link = self.shared.link.lock();
         link.is_closed = next.is_none();
         link.added.clear();
@@ -322,6 +324,11 @@ impl Context {
         if self.prints_watches() {
             self.shared.print(Stream::Out, text);
         }
+    }
+
+    /// Returns the failure to print a watch event, if there was one since the last call.
+    pub(crate) fn take_print_failure(&self) -> Option<Failure> {
+        self.print_failure.lock().take()
     }
 
     /// Prints the watch events that arrived during a command, and reports a disconnect or reconnect.
@@ -417,11 +424,14 @@ fn open(server: &str, options: &Options) -> Result<Session, Failure> {
     Session::open(&hosts, Options { chroot, ..options.clone() }).map_err(|error: SessionError| error.into())
 }
 
-fn print_plainly(stream: Stream, text: &str) {
+fn print_plainly(stream: Stream, text: &str, failure: &Mutex<Option<Failure>>) {
     let text = printable(text.as_bytes());
     match stream {
-        // Ignore errors here, because the next command detects a closed pipe.
-        Stream::Out => drop(console::print(format_args!("{text}\n"))),
+        Stream::Out => {
+            if let Err(error) = console::print(format_args!("{text}\n")) {
+                *failure.lock() = Some(unwritten(&error));
+            }
+        }
         Stream::Err => console::message(text),
     }
 }

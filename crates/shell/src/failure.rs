@@ -28,18 +28,27 @@ pub enum Failure {
     /// There is no such command.
     #[error("Command not found: Command not found {0}")]
     UnknownCommand(String),
-    /// Any other reason, as a text for the user.
+    /// The line is valid, but the server's state or the lack of a session prevents the command.
+    #[error("{0}")]
+    Prevented(String),
+    /// Any other reason, such as an invalid argument or an unreadable file. It ends a script.
     #[error("{0}")]
     Message(String),
+    /// The failure of a command that later lines rely on. It ends a script.
+    #[error("{0}")]
+    Prerequisite(Box<Failure>),
     /// Sets the exit status without printing an error, for example when `diff` has found a difference.
     #[error("exit code {0}")]
     Code(u8),
     /// A failure with an exit code of its own.
     #[error("{1}")]
     WithCode(u8, Box<Failure>),
-    /// The user has pressed Ctrl-C, or the reader of standard output has gone: nothing more is printed.
+    /// The user has pressed Ctrl-C: nothing more is printed.
     #[error("stopped")]
     Stopped,
+    /// The command has ended early because the reader of standard output has gone. Its exit status is 0.
+    #[error("the reader has closed the pipe")]
+    Unread,
 }
 
 impl Failure {
@@ -49,7 +58,28 @@ impl Failure {
         match self {
             Self::UnknownCommand(_) => 127,
             Self::Code(code) | Self::WithCode(code, _) => *code,
+            Self::Prerequisite(failure) => failure.exit_code(),
+            Self::Unread => 0,
             _ => 1,
+        }
+    }
+
+    /// Whether the remaining lines of a script must not run. As in zkCli, a script continues after a refusal by the server.
+    #[must_use]
+    pub(crate) fn ends_script(&self) -> bool {
+        match self {
+            Self::Refused { .. } | Self::Session(_) | Self::Prevented(_) | Self::Code(_) | Self::Unread => false,
+            Self::Usage(_) | Self::UnknownCommand(_) | Self::Message(_) | Self::Prerequisite(_) | Self::Stopped => true,
+            Self::WithCode(_, failure) => failure.ends_script(),
+        }
+    }
+
+    /// Whether the failure has no message for the user.
+    #[must_use]
+    pub(crate) fn is_silent(&self) -> bool {
+        match self {
+            Self::Prerequisite(failure) => failure.is_silent(),
+            other => matches!(other, Self::Stopped | Self::Unread | Self::Code(_)),
         }
     }
 
@@ -59,7 +89,7 @@ impl Failure {
         match self {
             Self::Refused { code, path } => json!({ "error": self.to_string(), "code": code.name(), "path": path }),
             Self::Session(SessionError::Refused { code, .. }) => json!({ "error": self.to_string(), "code": code.name() }),
-            Self::WithCode(_, failure) => failure.to_json(),
+            Self::WithCode(_, failure) | Self::Prerequisite(failure) => failure.to_json(),
             _ => json!({ "error": self.to_string() }),
         }
     }

@@ -11,6 +11,7 @@
 //! * An input loop calls `Shell::attend` once, and then `Shell::run_line` for each line until it returns `Flow::Quit`. `Shell::prompt`
 //!   returns the prompt. `Context::print_with` replaces the function that prints watch events between commands. Ctrl-C sets
 //!   `Context::interrupted` while a command runs.
+//! * A script is input that does not come from a terminal. Nobody watches it, so it ends at Ctrl-C and at `Failure::ends_script`.
 //! * Completion and hints read `command::all`, `options::COMMON` and `words::locate`, and list znodes with `Context::session`.
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
@@ -19,7 +20,9 @@ mod args;
 mod command;
 mod commands;
 mod context;
+mod encoding;
 mod failure;
+mod input;
 mod interrupt;
 mod keep_alive;
 mod options;
@@ -30,14 +33,16 @@ mod terminal;
 pub mod text;
 mod words;
 
-use std::io::{self, BufRead, IsTerminal};
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 pub use args::{Arguments, with_two_dashes};
+use command::CommandClass;
 use context::{Context, State};
 use failure::Failure;
+use input::InputLines;
 use options::Call;
 use output::{Format, Output};
 
@@ -45,16 +50,16 @@ use paddock_console as console;
 
 /// The exit status for invalid arguments.
 const INVALID_INVOCATION: u8 = 2;
-/// Maximum length of a line of standard input: a znode's data has a megabyte at most, unless servers are configured otherwise.
-const LINE_BYTES_MAX: u64 = 64 << 20;
 
 /// What happens after a line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Flow {
     /// The next line is read.
     Continue,
-    /// The shell exits, because of `quit` or because standard output was closed.
+    /// The shell exits because of `quit`.
     Quit,
+    /// The shell exits because of a failure or a signal.
+    Abort,
 }
 
 /// A running shell.
@@ -63,20 +68,24 @@ struct Shell {
     pub context: Arc<Context>,
     /// The exit status of the last command before `quit`.
     code: u8,
+    /// Whether a user types the lines on a terminal, and can therefore react to a failure.
+    is_typed: bool,
+    /// Whether every failure ends the shell.
+    stops_on_error: bool,
 }
 
 /// Runs the shell, and returns the exit status of its last command: 0 for success, 1 for a failure, or 127 for an unknown command. Status 2
-/// means that the shell's own arguments are invalid.
+/// means that the shell's own arguments are invalid, and status 3 that a copy is incomplete.
 pub fn run(arguments: &Arguments) -> ExitCode {
     let context = match Context::new(arguments) {
         Ok(context) => context,
         Err(why) => return console::fail(why, INVALID_INVOCATION),
     };
-    let is_interactive = arguments.command.is_empty() && io::stdin().is_terminal() && io::stdout().is_terminal() && terminal::is_capable();
-    if let Err(error) = interrupt::watch(Arc::clone(&context.interrupted), is_interactive) {
+    let is_typed = arguments.command.is_empty() && io::stdin().is_terminal();
+    if let Err(error) = interrupt::watch(Arc::clone(&context.interrupted), !is_typed) {
         console::message(format_args!("paddock: cannot install the signal handler, so Ctrl-C will exit the shell: {error}"));
     }
-    let mut shell = Shell { context: Arc::new(context), code: 0 };
+    let mut shell = Shell { context: Arc::new(context), code: 0, is_typed, stops_on_error: arguments.stop_on_error };
     if arguments.waitforconnection
         && let Err(why) = shell.context.wait_for_connection()
     {
@@ -84,7 +93,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
         return ExitCode::FAILURE;
     }
     if arguments.command.is_empty() {
-        shell.read_lines(is_interactive)
+        shell.read_lines();
     } else {
         shell.run_words(&arguments.command);
     }
@@ -92,20 +101,22 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 }
 
 impl Shell {
-    /// Runs one line. A line without words does nothing.
-    pub(crate) fn run_line(&mut self, line: &str) -> Flow {
-        let words = match words::split(line) {
-            Ok(words) if words.is_empty() => return Flow::Continue,
-            Ok(words) => words,
-            Err(error) => {
-                self.code = 1;
-                let mut output = Output::new(self.context.format, self.context.interrupted.clone());
-                let _ = output.finish(&Err(Failure::Message(error.to_string())));
-                return if line.split_whitespace().next().is_some_and(ends_input) { Flow::Quit } else { Flow::Continue };
-            }
+    /// Runs one line. A comment or a line without words does nothing.
+    pub(crate) fn run_line(&mut self, line: &[u8]) -> Flow {
+        if line.trim_ascii_start().starts_with(b"#") {
+            return Flow::Continue;
+        }
+        let Ok(line) = str::from_utf8(line) else {
+            return self.reject("a line of standard input is not valid UTF-8; use `set --file` for binary data".to_owned());
         };
-        self.context.remember(line);
-        self.run_words(&words)
+        match words::split(line) {
+            Ok(words) if words.is_empty() => Flow::Continue,
+            Ok(words) => {
+                self.context.remember(line);
+                self.run_words(&words)
+            }
+            Err(error) => self.reject(error.to_string()),
+        }
     }
 
     /// Returns a zkCli-style prompt with the servers, the connection state and the line number.
@@ -125,69 +136,87 @@ impl Shell {
     }
 
     /// Closes the session, and returns the exit status.
-    fn finish(self) -> u8 {
+    fn finish(mut self) -> u8 {
         let _ = self.context.close(None);
+        if let Some(failure) = self.context.take_print_failure() {
+            self.reject(failure.to_string());
+        }
+        if !self.is_typed {
+            interrupt::deliver(&self.context.interrupted);
+        }
         self.code
     }
 
-    fn run_words(&mut self, words: &[String]) -> Flow {
-        self.context.interrupted.store(false, Ordering::Relaxed);
-        let mut output = Output::new(self.context.format, self.context.interrupted.clone());
-        let mut outcome = run_command(&self.context, words, &mut output);
-        // Suppress a session error caused by Ctrl-C, but keep any message with which the command itself reports the interruption.
-        if matches!(outcome, Err(Failure::Session(_))) && self.context.interrupted.load(Ordering::Relaxed) {
-            outcome = Err(Failure::Stopped);
-        }
-        let written = output.finish(&outcome);
-        self.context.print_events();
-        let is_quit = ends_input(&words[0]);
-        if !is_quit || outcome.is_err() {
-            self.code = outcome.as_ref().err().map_or(0, Failure::exit_code);
-        }
-        let has_reader = written.is_ok() || self.context.interrupted.load(Ordering::Relaxed);
-        if is_quit || !has_reader { Flow::Quit } else { Flow::Continue }
+    fn output(&self) -> Output {
+        Output::new(self.context.format, Arc::clone(&self.context.interrupted))
     }
 
-    /// Runs commands from standard input. Uses the line editor if `is_interactive`, and otherwise prints a plain prompt on a terminal.
-    fn read_lines(&mut self, is_interactive: bool) {
+    /// Reports a failure that no command has caused.
+    fn reject(&mut self, why: String) -> Flow {
+        let outcome = self.output().finish(Err(Failure::Message(why)));
+        self.conclude(&outcome)
+    }
+
+    fn run_words(&mut self, words: &[String]) -> Flow {
+        if self.is_typed {
+            self.context.interrupted.store(false, Ordering::Relaxed);
+        }
+        let mut output = self.output();
+        let outcome = run_command(&self.context, words, &mut output);
+        let outcome = output.finish(outcome);
+        self.context.print_events();
+        if let Some(failure) = self.context.take_print_failure() {
+            return self.reject(failure.to_string());
+        }
+        let is_quit = ends_input(&words[0]);
+        if is_quit && outcome.is_ok() {
+            return Flow::Quit;
+        }
+        let flow = self.conclude(&outcome);
+        if is_quit { Flow::Quit } else { flow }
+    }
+
+    /// Sets the exit status, and decides whether the next line may run.
+    fn conclude(&mut self, outcome: &Result<(), Failure>) -> Flow {
+        self.code = outcome.as_ref().err().map_or(0, Failure::exit_code);
+        let ends_script = self.context.interrupted.load(Ordering::Relaxed) || outcome.as_ref().is_err_and(Failure::ends_script);
+        if (ends_script && !self.is_typed) || (self.stops_on_error && self.code != 0) { Flow::Abort } else { Flow::Continue }
+    }
+
+    /// Runs commands from standard input, with the line editor if the terminal supports it.
+    fn read_lines(&mut self) {
         if let Err(error) = self.attend() {
             self.refuse(&error.to_string());
         }
-        if is_interactive {
+        if self.is_typed && io::stdout().is_terminal() && terminal::is_capable() {
             if let Err(error) = terminal::run(self) {
                 self.refuse(&format!("cannot use the terminal: {error}"));
             }
-            return;
+        } else if let Err(error) = self.read_plain_lines() {
+            self.refuse(&format!("cannot read standard input: {error}"));
         }
-        let is_terminal = io::stdin().is_terminal();
-        loop {
-            if is_terminal && !console::print(self.prompt()).unwrap_or(false) {
+    }
+
+    fn read_plain_lines(&mut self) -> io::Result<()> {
+        let mut lines = InputLines::open(!self.is_typed)?;
+        for number in 1_u64.. {
+            if self.is_typed && !console::print(self.prompt()).unwrap_or(false) {
                 break;
             }
-            let mut line = Vec::new();
-            match io::Read::take(io::stdin().lock(), LINE_BYTES_MAX).read_until(b'\n', &mut line) {
-                Ok(0) => break,
-                Ok(_) if line.len() as u64 == LINE_BYTES_MAX => {
-                    self.refuse(&format!("a line of standard input has more than {LINE_BYTES_MAX} bytes"));
+            let Some(line) = lines.read()? else { break };
+            // As in zkCli, a carriage return also ends a line. Otherwise a comment could hide the rest of the script.
+            let mut flows = line.split(|byte| *byte == b'\r').map(|part| self.run_line(part));
+            match flows.find(|flow| *flow != Flow::Continue).unwrap_or(Flow::Continue) {
+                Flow::Continue => {}
+                Flow::Quit => break,
+                Flow::Abort => {
+                    self.code = self.code.max(1);
+                    self.output().note(format!("paddock: the script stopped at line {number}; later lines were not run"));
                     break;
                 }
-                Ok(_) => {}
-                Err(error) => {
-                    self.refuse(&format!("cannot read standard input: {error}"));
-                    break;
-                }
-            }
-            let flow = match std::str::from_utf8(&line) {
-                Ok(line) => self.run_line(line.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r'])),
-                Err(_) => {
-                    self.refuse("a line of standard input is not valid UTF-8; use `set --file` for binary data");
-                    Flow::Continue
-                }
-            };
-            if flow == Flow::Quit {
-                break;
             }
         }
+        Ok(())
     }
 
     fn refuse(&mut self, why: &str) {
@@ -226,5 +255,13 @@ fn run_command(context: &Context, words: &[String], output: &mut Output) -> Resu
     if call.has("help") {
         return commands::describe(command, output);
     }
-    (command.run)(context, &call, output)
+    if !call.ignored.is_empty() {
+        output.warn(&format!("{name} ignores the surplus words {:?}", call.ignored.join(" ")));
+    }
+    (command.run)(context, &call, output).map_err(|failure| match failure {
+        // Suppress a session error caused by Ctrl-C, but keep any message with which the command itself reports the interruption.
+        Failure::Session(_) if context.interrupted.load(Ordering::Relaxed) => Failure::Stopped,
+        failure if command.class == CommandClass::Prerequisite => Failure::Prerequisite(Box::new(failure)),
+        failure => failure,
+    })
 }

@@ -2,8 +2,10 @@
 //!
 //! * `-sw` means `-s -w`, and both `-v3` and `-v=3` mean `-v 3`. A value may be a negative number, but not a flag.
 //! * Words after `--` are arguments, even if they start with a dash. A single dash is also an argument.
+//!
+//! A `Call` has been checked against the command table, so no command has to look for missing, surplus, repeated or empty words.
 
-use super::command::{Argument, Command, Flag, Kind, flag, flag_with};
+use super::command::{Argument, Command, CommandClass, Flag, Kind, Occurs, Presence, flag, flag_with};
 use super::failure::Failure;
 
 /// Values of `--output`.
@@ -12,7 +14,7 @@ pub(crate) const FORMATS: &[&str] = &["text", "json"];
 /// Flags of every command.
 pub(crate) const COMMON: &[Flag] = &[
     flag_with("output", "format", Kind::OneOf(FORMATS), "Output format for this command: text or json"),
-    flag("json", "The same as --output json"),
+    flag("json", "The same as --output json").alternative(),
     flag("help", "Describe the command instead of running it"),
 ];
 
@@ -22,28 +24,80 @@ pub(crate) struct Call {
     /// The command's entry in the command table.
     pub command: &'static Command,
     flags: Vec<(&'static str, Option<String>)>,
-    arguments: Vec<String>,
+    /// The word for each argument of the table.
+    arguments: Vec<Option<String>>,
+    /// The surplus words of a command that tolerates them.
+    pub ignored: Vec<String>,
 }
 
 impl Call {
     /// Parses the words that follow the command name.
     ///
     /// # Errors
-    /// An unknown flag, a flag without its value, or a missing argument.
+    /// When the words do not match the command's entry in the table.
     pub(crate) fn parse(command: &'static Command, words: &[String]) -> Result<Self, Failure> {
-        let mut parser = Parser { call: Self { command, flags: Vec::new(), arguments: Vec::new() }, open: None };
+        let call = Self { command, flags: Vec::new(), arguments: Vec::new(), ignored: Vec::new() };
+        let mut parser = Parser { call, words: Vec::new(), open: None };
         let mut words = words.iter();
         while let Some(word) = words.next() {
             if word == "--" {
-                parser.call.arguments.extend(words.by_ref().cloned());
+                parser.words.extend(words.by_ref().cloned());
             } else {
                 parser.word(word)?;
             }
         }
         parser.require_value()?;
-        let call = parser.call;
-        let needed = command.arguments.iter().filter(|argument| !argument.is_optional).count();
-        if call.arguments.len() < needed && !call.has("help") { Err(Failure::Usage(command)) } else { Ok(call) }
+        let mut call = parser.call;
+        if !call.has("help") {
+            call.check_flags()?;
+            call.assign(parser.words)?;
+        }
+        Ok(call)
+    }
+
+    /// Rejects repeated, conflicting and missing flags.
+    fn check_flags(&self) -> Result<(), Failure> {
+        let mut flags = self.command.flag_groups().flatten().filter(|flag| flag.occurs != Occurs::AnyNumber);
+        if let Some(flag) = flags.find(|flag| self.flags.iter().filter(|(name, _)| *name == flag.name).count() > 1) {
+            return Err(self.wrong(&format!("{} may be given only once", flag.dashed())));
+        }
+        for group in self.command.flag_groups() {
+            let given: Vec<String> = group.iter().filter(|flag| self.has(flag.name)).map(Flag::dashed).collect();
+            match &given[..] {
+                [] if group[0].occurs == Occurs::Once => return Err(Failure::Usage(self.command)),
+                [first, second, ..] => return Err(self.wrong(&format!("{first} and {second} cannot be used together"))),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Assigns the words to the table's arguments, and rejects missing, empty and surplus words.
+    fn assign(&mut self, words: Vec<String>) -> Result<(), Failure> {
+        let mut words = words.into_iter().peekable();
+        for argument in self.command.arguments {
+            let is_replaced = argument.replaced_by.is_some_and(|flag| self.has(flag));
+            // In `set /a two words`, the last word is surplus, and not ZooKeeper 3.4's version.
+            let needs_number = argument.presence == Presence::Legacy && argument.kind == Kind::Number;
+            let word = words.next_if(|word| !is_replaced && (!needs_number || word.parse::<i64>().is_ok()));
+            match word.as_deref() {
+                None if argument.presence == Presence::Required && !is_replaced => return Err(Failure::Usage(self.command)),
+                Some("") if argument.kind == Kind::Path => check_path("")?,
+                Some("") if !argument.may_be_empty => return Err(self.wrong(&format!("The argument {} must not be empty", argument.name))),
+                _ => {}
+            }
+            self.arguments.push(word);
+        }
+        self.ignored = words.collect();
+        if self.ignored.is_empty() || self.command.class == CommandClass::ZkCliRead {
+            return Ok(());
+        }
+        // The message omits the word, which may be part of a password.
+        Err(self.wrong("Too many arguments; put a path or value that contains spaces in quotes"))
+    }
+
+    fn wrong(&self, why: &str) -> Failure {
+        Failure::Message(format!("{why}\n{}", self.command.usage_line()))
     }
 
     /// Whether a flag is given.
@@ -52,7 +106,7 @@ impl Call {
         self.flags.iter().any(|(flag, _)| *flag == name)
     }
 
-    /// The value of a flag; the first one when it is given twice.
+    /// The value of a flag that cannot be repeated.
     #[must_use]
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
         self.flags.iter().find(|(flag, _)| *flag == name)?.1.as_deref()
@@ -73,16 +127,10 @@ impl Call {
         value.parse().map(Some).map_err(|_| Failure::Message(format!("-{name} {value:?}: not a whole number in range")))
     }
 
-    /// Argument number `index`, from 0.
+    /// The word for the table's argument number `index`, from 0.
     #[must_use]
     pub(crate) fn argument(&self, index: usize) -> Option<&str> {
-        self.arguments.get(index).map(String::as_str)
-    }
-
-    /// All arguments.
-    #[must_use]
-    pub(crate) fn arguments(&self) -> &[String] {
-        &self.arguments
+        self.arguments.get(index)?.as_deref()
     }
 
     /// Argument number `index` as the path of a znode.
@@ -93,20 +141,6 @@ impl Call {
         let path = self.argument(index).ok_or(Failure::Usage(self.command))?;
         check_path(path)?;
         Ok(path)
-    }
-}
-
-/// Returns which one of these mutually exclusive flags was given, if any.
-///
-/// # Errors
-/// When more than one of the flags was given.
-pub(crate) fn at_most_one<'a>(call: &Call, names: &[&'a str]) -> Result<Option<&'a str>, Failure> {
-    let given: Vec<&str> = names.iter().copied().filter(|name| call.has(name)).collect();
-    match given[..] {
-        [first, second, ..] => {
-            Err(Failure::Message(format!("-{first} and -{second} cannot be used together\n{}", call.command.usage_line())))
-        }
-        _ => Ok(given.first().copied()),
     }
 }
 
@@ -152,6 +186,8 @@ fn is_forbidden(c: char) -> bool {
 
 struct Parser {
     call: Call,
+    /// The words that are neither flags nor their values.
+    words: Vec<String>,
     /// The flag that still needs its value.
     open: Option<&'static Flag>,
 }
@@ -165,7 +201,7 @@ impl Parser {
         match word.strip_prefix('-') {
             None | Some("") => {
                 self.require_value()?;
-                self.call.arguments.push(word.to_owned());
+                self.words.push(word.to_owned());
                 Ok(())
             }
             Some(name) => match name.strip_prefix('-') {
@@ -223,21 +259,20 @@ impl Parser {
 
     fn set(&mut self, flag: &'static Flag, value: Option<&str>) -> Result<(), Failure> {
         self.require_value()?;
+        if value == Some("") {
+            return Err(self.call.wrong(&format!("The value of {} must not be empty", flag.dashed())));
+        }
         self.call.flags.push((flag.name, value.map(str::to_owned)));
         Ok(())
     }
 
     fn require_value(&self) -> Result<(), Failure> {
         let Some((flag, Argument { name, .. })) = self.open.and_then(|flag| Some((flag, flag.value?))) else { return Ok(()) };
-        Err(self.wrong(&format!("Missing argument for option: {} ({name})", flag.name)))
+        Err(self.call.wrong(&format!("Missing argument for option: {} ({name})", flag.name)))
     }
 
     fn unknown(&self, word: &str) -> Failure {
-        self.wrong(&format!("Unrecognized option: {word}"))
-    }
-
-    fn wrong(&self, why: &str) -> Failure {
-        Failure::Message(format!("{why}\n{}", self.call.command.usage_line()))
+        self.call.wrong(&format!("Unrecognized option: {word}"))
     }
 }
 
@@ -251,18 +286,46 @@ mod tests {
         Call::parse(command::find(&words[0]).expect("a command"), &words[1..]).map_err(|failure| failure.to_string())
     }
 
+    fn arguments(line: &str) -> String {
+        parse(line).expect(line).arguments.into_iter().map(Option::unwrap_or_default).collect::<Vec<_>>().join(",")
+    }
+
+    #[test]
+    fn words_are_assigned_to_the_arguments_that_no_flag_replaces() {
+        for (line, expected) in [
+            ("create /a --file f ip:::1:r", "/a,,ip:::1:r"),
+            ("create /a  ip:::1:r", "/a,,ip:::1:r"),
+            ("set /a --file f 3", "/a,,3"),
+            ("set /a x 3", "/a,x,3"),
+            ("delete /a 3", "/a,3"),
+            ("ls2 /a true", "/a,true"),
+        ] {
+            assert_eq!(arguments(line), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn no_flag_may_be_empty_and_only_lists_of_members_may_be_repeated() {
+        for command in command::all() {
+            for flag in command.flag_groups().flatten().filter(|flag| flag.name != "help") {
+                let once = format!("{}{}", flag.dashed(), if flag.value.is_some() { "=1" } else { "" });
+                let twice = parse(&format!("{} {once} {once}", command.name));
+                let is_list = command.name == "reconfig" && ["add", "remove", "members"].contains(&flag.name);
+                assert_eq!(twice.is_err_and(|why| why.contains("only once")), !is_list, "{} {once}", command.name);
+                let empty = parse(&format!("{} {} ", command.name, flag.dashed()));
+                assert!(flag.value.is_none() || empty.is_err_and(|why| why.contains("must not be empty")), "{} {once}", command.name);
+            }
+        }
+    }
+
     #[test]
     fn flags_may_appear_anywhere() {
         for line in ["set -sv 3 /a x", "set /a -v=3 x -s", "set -v3 /a -s -- x", "set -s /a -v 3 x"] {
             let call = parse(line).expect(line);
-            assert_eq!(
-                (call.has("s"), call.value("v"), call.arguments()),
-                (true, Some("3"), &["/a".to_owned(), "x".to_owned()][..]),
-                "{line}"
-            );
+            assert_eq!((call.has("s"), call.value("v"), arguments(line)), (true, Some("3"), "/a,x,".to_owned()), "{line}");
         }
         assert_eq!(parse("set -v -1 /a -").expect("a negative number is a value").number("v").ok(), Some(Some(-1)));
-        assert_eq!(parse("set -- -a -b").expect("no flags").arguments(), ["-a", "-b"]);
+        assert_eq!(arguments("set -- -a -b"), "-a,-b,");
         assert_eq!(parse("reconfig --add a -add b -remove 1").expect("long flags").values("add").collect::<Vec<_>>(), ["a", "b"]);
     }
 
@@ -275,6 +338,13 @@ mod tests {
             ("delete -v", "Missing argument for option: v"),
             ("delete -v -v 3 /a", "Missing argument for option: v"),
             ("ls", "ls [-s] [-w] [-R] path"),
+            ("set /a", "set [-s] [-v version] [-b] [--file file] path data"),
+            ("setquota /a", "setquota -n val|-b val|-N val|-B val path"),
+            ("addauth digest", "addauth scheme auth"),
+            ("cp --keep --overwrite /a /b", "--overwrite and --keep cannot be used together"),
+            ("set /a two words", "Too many arguments"),
+            ("set /a x --file f", "Too many arguments"),
+            ("delete /a 99 -v 0", "Too many arguments"),
         ] {
             let why = parse(line).expect_err(line);
             assert!(why.contains(part), "{line}: {why}");

@@ -1,10 +1,11 @@
 //! Output of one command: text for standard output and standard error, or one JSON value for `--output json`.
 //!
 //! A command always produces both forms: `line`, `value` and `note` print only in text mode, and `json` and `item` only in JSON mode.
-//! Output is streamed, so a long listing uses constant memory and can be interrupted. After Ctrl-C, or once the pipe is closed, writes fail
-//! with `Failure::Stopped`, which the command propagates with `?`.
+//! Output is streamed, so a long listing uses constant memory and can be interrupted. After Ctrl-C, writes fail with `Failure::Stopped`,
+//! which the command propagates with `?`. Once the pipe is closed, output is discarded, so that no command stops halfway through a change.
 //!
 //! On a terminal, control characters and invalid UTF-8 bytes are escaped, as in `\x1b`. Files and pipes receive values unchanged.
+//! JSON always has such characters escaped.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use paddock_console as console;
 pub(crate) use paddock_console::notation::printable;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::failure::Failure;
 
@@ -46,6 +47,8 @@ pub(crate) struct Output {
     interrupted: Arc<AtomicBool>,
     buffer: Vec<u8>,
     json: Json,
+    /// See `end_with_reader`.
+    ends_with_reader: bool,
     /// Collects both streams instead of printing them, for tests.
     captured: Option<(Vec<u8>, Vec<u8>)>,
 }
@@ -64,7 +67,16 @@ impl Output {
     pub(crate) fn new(format: Format, interrupted: Arc<AtomicBool>) -> Self {
         let is_terminal = io::stdout().is_terminal();
         let has_terminal_for_messages = io::stderr().is_terminal();
-        Self { format, is_terminal, has_terminal_for_messages, interrupted, buffer: Vec::new(), json: Json::Nothing, captured: None }
+        Self {
+            format,
+            is_terminal,
+            has_terminal_for_messages,
+            interrupted,
+            buffer: Vec::new(),
+            json: Json::Nothing,
+            ends_with_reader: false,
+            captured: None,
+        }
     }
 
     /// Creates an output that captures both streams in memory, for tests.
@@ -92,6 +104,11 @@ impl Output {
         self.format = format;
     }
 
+    /// Makes writes fail with `Failure::Unread` once the pipe is closed. This is for long commands that do nothing but print.
+    pub(crate) fn end_with_reader(&mut self) {
+        self.ends_with_reader = true;
+    }
+
     /// Whether the format is JSON. Commands need this only to skip work for the format that is not in use.
     #[must_use]
     pub(crate) fn is_json(&self) -> bool {
@@ -107,7 +124,7 @@ impl Output {
     /// Text mode: a line for standard output.
     ///
     /// # Errors
-    /// `Stopped` after Ctrl-C or when the pipe is closed, or else the write error.
+    /// `Stopped` after Ctrl-C, `Unread` as described for `end_with_reader`, or else the write error.
     pub(crate) fn line(&mut self, text: impl AsRef<str>) -> Result<(), Failure> {
         self.value(text.as_ref().as_bytes())
     }
@@ -148,6 +165,12 @@ impl Output {
         }
     }
 
+    /// Both modes: a line for standard error, for a warning that the JSON result does not contain.
+    pub(crate) fn warn(&mut self, text: &str) {
+        let line = if self.is_json() { json_text(&json!({ "warning": text })) } else { format!("warning: {text}") };
+        self.message(&line);
+    }
+
     /// JSON mode: writes the command's result. Must not be combined with `item`.
     ///
     /// # Errors
@@ -156,7 +179,7 @@ impl Output {
         if self.is_json() {
             debug_assert_eq!(self.json, Json::Nothing, "one result for each command");
             self.json = Json::Complete;
-            self.buffer.extend_from_slice(format!("{}\n", value()).as_bytes());
+            self.buffer.extend_from_slice(format!("{}\n", json_text(&value())).as_bytes());
         }
         self.write_if_full()
     }
@@ -187,7 +210,7 @@ impl Output {
         if self.is_json() {
             self.list();
             let comma = if self.json == (Json::List { is_empty: true }) { "" } else { "," };
-            self.buffer.extend_from_slice(format!("{comma}{}", value()).as_bytes());
+            self.buffer.extend_from_slice(format!("{comma}{}", json_text(&value())).as_bytes());
             self.json = Json::List { is_empty: false };
         }
         self.write_if_full()
@@ -196,21 +219,20 @@ impl Output {
     /// Ends the output. A command that succeeded without a result gives `{}` in JSON mode; a failure is a line on standard error.
     ///
     /// # Errors
-    /// As for `line`.
-    pub(crate) fn finish(&mut self, outcome: &Result<(), Failure>) -> Result<(), Failure> {
+    /// The write error if the rest of the output is lost, and otherwise the command's own failure.
+    pub(crate) fn finish(&mut self, outcome: Result<(), Failure>) -> Result<(), Failure> {
         match self.json {
             Json::List { .. } => self.buffer.extend_from_slice(b"]\n"),
             Json::Nothing if self.is_json() && outcome.is_ok() => self.buffer.extend_from_slice(b"{}\n"),
             _ => {}
         }
         self.json = Json::Nothing;
-        let written = self.flush();
-        match outcome {
-            Ok(()) | Err(Failure::Stopped | Failure::Code(_)) => {}
-            Err(failure) if self.is_json() => self.message(&failure.to_json().to_string()),
-            Err(failure) => self.message(&failure.to_string()),
+        let unwritten = self.flush().err().filter(|failure| !failure.is_silent());
+        for failure in outcome.as_ref().err().into_iter().chain(&unwritten).filter(|failure| !failure.is_silent()) {
+            let text = if self.is_json() { json_text(&failure.to_json()) } else { failure.to_string() };
+            self.message(&text);
         }
-        written
+        unwritten.map_or(outcome, Err)
     }
 
     /// Writes the buffered output. Long-running commands call this periodically.
@@ -225,9 +247,9 @@ impl Output {
             None => console::print_bytes(&bytes),
         };
         match is_read {
-            Ok(true) => self.check(),
-            Ok(false) => Err(Failure::Stopped),
-            Err(error) => Err(Failure::Message(format!("cannot write to standard output: {error}"))),
+            Ok(false) if self.ends_with_reader => Err(Failure::Unread),
+            Ok(_) => self.check(),
+            Err(error) => Err(unwritten(&error)),
         }
     }
 
@@ -249,10 +271,20 @@ impl Output {
     }
 }
 
+/// The failure for output that was lost.
+#[must_use]
+pub(crate) fn unwritten(error: &io::Error) -> Failure {
+    Failure::Message(format!("cannot write to standard output: {error}"))
+}
+
+/// Serializes a value as one line that is safe to print on a terminal.
+#[must_use]
+pub(crate) fn json_text(value: &Value) -> String {
+    console::characters::json_escaped(&value.to_string(), false)
+}
+
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -262,7 +294,7 @@ mod tests {
         for (is_terminal, expected) in [(true, "\\x07\n"), (false, "\x07\n")] {
             let mut output = Output::captured(Format::Text, is_terminal);
             output.value(b"\x07").expect("is taken");
-            output.finish(&Ok(())).expect("is taken");
+            output.finish(Ok(())).expect("is taken");
             assert_eq!(output.into_captured().0, expected);
         }
     }
@@ -272,7 +304,7 @@ mod tests {
         let run = |command: fn(&mut Output) -> Result<(), Failure>| {
             let mut output = Output::captured(Format::Json, false);
             let outcome = command(&mut output);
-            output.finish(&outcome).expect("is taken");
+            drop(output.finish(outcome));
             output.into_captured()
         };
         let out = |command| run(command).0;
@@ -280,6 +312,8 @@ mod tests {
         assert_eq!(out(|output| output.json(|| json!(1))), "1\n");
         assert_eq!(out(|output| (output.list(), Ok(())).1), "[]\n");
         assert_eq!(out(|output| output.item(|| json!(1)).and_then(|()| output.item(|| json!(2)))), "[1,2]\n");
-        assert_eq!(run(|_| Err(Failure::Message("why".to_owned()))), (String::new(), "{\"error\":\"why\"}\n".to_owned()));
+        assert_eq!(out(|output| output.json(|| json!("\u{9b}\u{202e}"))), "\"\\u009b\\u202e\"\n");
+        assert_eq!(out(|output| output.item(|| json!("\u{9b}"))), "[\"\\u009b\"]\n");
+        assert_eq!(run(|_| Err(Failure::Message("why\u{9b}".to_owned()))), (String::new(), "{\"error\":\"why\\u009b\"}\n".to_owned()));
     }
 }

@@ -18,6 +18,7 @@ use crate::console::new_file::NewFile;
 use crate::notation::add_data;
 use crate::proto::path::is_within;
 use crate::proto::records::data::StatPersisted;
+use crate::shell::subtree::{UnimpliedCounters, end_of_export};
 use crate::storage::{
     Compression, FileSystem, IoContext, RealFileSystem, Sections, SnapshotAclEntry, SnapshotVisitor, SnapshotWriter, compression_of,
     copy_snapshot, read_snapshot, snapshot_name, umask_for_copy,
@@ -60,7 +61,8 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotConvert, printer: &mu
 /// Exports all znodes except ephemeral znodes and the `/zookeeper` subtree.
 fn write_json(fs: &dyn FileSystem, file: &Path, compression: Compression, target: &Path) -> Result<(), ToolError> {
     let output = BufWriter::new(NewFile::beside(target, 0o666).context("create", target)?);
-    let mut export = SnapshotExport { output, acls: Acls::default(), is_empty: true, failed: Ok(()) };
+    let mut export =
+        SnapshotExport { output, acls: Acls::default(), counters: UnimpliedCounters::default(), is_empty: true, failed: Ok(()) };
     export.write_all(fs, file, compression)?;
     Ok(export.output.get_ref().replace(target).context("write", target)?)
 }
@@ -68,6 +70,7 @@ fn write_json(fs: &dyn FileSystem, file: &Path, compression: Compression, target
 struct SnapshotExport {
     output: BufWriter<NewFile>,
     acls: Acls,
+    counters: UnimpliedCounters,
     is_empty: bool,
     failed: std::io::Result<()>,
 }
@@ -78,7 +81,7 @@ impl SnapshotExport {
         let read = read_snapshot(fs, file, compression, self);
         std::mem::replace(&mut self.failed, Ok(()))?;
         read?;
-        self.output.write_all(b"\n]}\n")?;
+        self.output.write_all(end_of_export(&std::mem::take(&mut self.counters).finish()).as_bytes())?;
         Ok(self.output.flush()?)
     }
 }
@@ -94,8 +97,10 @@ impl SnapshotVisitor for SnapshotExport {
         if is_within(path, "/zookeeper") || matches!(kind, OwnerKind::Ephemeral(_)) {
             return Ok(());
         }
+        let path = if path.is_empty() { "/" } else { path };
+        self.counters.add(path, stat.cversion.try_into().unwrap_or(0));
         let mut object = Map::new();
-        object.insert("path".to_owned(), json!(if path.is_empty() { "/" } else { path }));
+        object.insert("path".to_owned(), json!(path));
         if data.is_some() {
             add_data(&mut object, data);
         }

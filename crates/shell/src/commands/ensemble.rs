@@ -3,7 +3,7 @@
 use paddock_client::requests::Membership;
 use serde_json::json;
 
-use crate::command::{Command, Kind, flag, flag_with};
+use crate::command::{Command, CommandClass, Kind, Occurs, flag, flag_with};
 use crate::context::Context;
 use crate::failure::{At, Failure};
 use crate::options::Call;
@@ -16,7 +16,7 @@ const CONFIGURATION: &str = "/zookeeper/config";
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "config",
-        usage: "[-c] [-w] [-s]",
+        class: CommandClass::ZkCliRead,
         help: "Print the members of the ensemble",
         flags: &[
             flag("c", "Print the version and the client addresses only"),
@@ -28,16 +28,17 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "reconfig",
-        usage: "[-s] [-v version] [[-file path] | [-members serverID=host:port1:port2;port3[,...]*]] | \
-                [-add serverId=host:port1:port2;port3[,...]]* [-remove serverId[,...]*]",
+        class: CommandClass::Ordinary,
         help: "Change the members of the ensemble",
         flags: &[
             flag("s", "Print the stat too"),
             flag_with("v", "version", Kind::Text, "Only if the configuration has this version, in hex as config prints it"),
             flag_with("file", "path", Kind::File, "Replace the member list with the one in a configuration file"),
-            flag_with("members", "servers", Kind::Text, "Replace the member list, e.g. server.1=zk1:2888:3888;2181,server.2=…"),
-            flag_with("add", "servers", Kind::Text, "Members to add or change, e.g. server.4=zk4:2888:3888;2181"),
-            flag_with("remove", "ids", Kind::Text, "Members to remove, e.g. 4"),
+            flag_with("members", "servers", Kind::Text, "Replace the member list, e.g. server.1=zk1:2888:3888;2181,server.2=…")
+                .occurring(Occurs::AnyNumber),
+            flag_with("add", "servers", Kind::Text, "Members to add or change, e.g. server.4=zk4:2888:3888;2181")
+                .occurring(Occurs::AnyNumber),
+            flag_with("remove", "ids", Kind::Text, "Members to remove, e.g. 4").occurring(Occurs::AnyNumber),
         ],
         arguments: &[],
         run: reconfig,

@@ -55,7 +55,6 @@ pub(crate) fn unknown(name: &str, output: &Output) -> Failure {
         "rm" => "`delete PATH` deletes a znode, and `deleteall PATH` a subtree",
         "mkdir" => "`create -p PATH` creates a znode with its parents",
         "cat" => "`get PATH` prints the data of a znode",
-        "ls2" => "`ls -s PATH` lists the children with the stat",
         _ => "`help` lists the commands",
     };
     Failure::WithCode(failure.exit_code(), Box::new(Failure::Message(format!("Command not found: {name}; {advice}"))))
@@ -68,9 +67,7 @@ pub(crate) fn unknown(name: &str, output: &Output) -> Failure {
 pub(crate) fn describe(command: &Command, output: &mut Output) -> Result<(), Failure> {
     output.line(format!("{}\n{}", command.usage_line(), command.help))?;
     for flag in command.flags.iter().chain(COMMON) {
-        let dashes = if flag.name.len() == 1 { "-" } else { "--" };
-        let value = flag.value.map_or_else(String::new, |value| format!(" {}", value.name));
-        output.line(format!("  {:<16} {}", format!("{dashes}{}{value}", flag.name), flag.help))?;
+        output.line(format!("  {:<16} {}", flag.usage(), flag.help))?;
     }
     for (index, (_, example)) in subtree::EXAMPLES.iter().filter(|(name, _)| *name == command.name).enumerate() {
         output.line(format!("{}  {example}", if index == 0 { "Examples:\n" } else { "" }))?;

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::command::{self, Command, Kind, optional, required};
+use crate::command::{self, Command, CommandClass, Kind, optional, required};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::options::Call;
@@ -15,16 +15,23 @@ const HISTORY_SHOWN: usize = 11;
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "help",
-        usage: "[command]",
+        class: CommandClass::Ordinary,
         help: "List the commands, or describe one",
         flags: &[],
         arguments: &[optional("command", Kind::Command)],
         run: help,
     },
-    Command { name: "history", usage: "", help: "List the last commands with their numbers", flags: &[], arguments: &[], run: history },
+    Command {
+        name: "history",
+        class: CommandClass::ZkCliRead,
+        help: "List the last commands with their numbers",
+        flags: &[],
+        arguments: &[],
+        run: history,
+    },
     Command {
         name: "redo",
-        usage: "cmdno",
+        class: CommandClass::Ordinary,
         help: "Run a command from the history again",
         flags: &[],
         arguments: &[required("cmdno", Kind::Number)],
@@ -32,13 +39,20 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "quit",
-        usage: "",
+        class: CommandClass::Ordinary,
         help: "Exit the shell and close its session, which deletes the session's ephemeral znodes",
         flags: &[],
         arguments: &[],
         run: quit,
     },
-    Command { name: "exit", usage: "", help: "The same as quit", flags: &[], arguments: &[], run: exit },
+    Command {
+        name: "exit",
+        class: CommandClass::Ordinary,
+        help: "The same as quit",
+        flags: &[],
+        arguments: &[optional("0", Kind::Number)],
+        run: exit,
+    },
 ];
 
 fn help(_: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {

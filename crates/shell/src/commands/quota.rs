@@ -8,10 +8,10 @@ use paddock_proto::create_mode;
 use paddock_proto::error_code::ErrorCode;
 use serde_json::{Value, json};
 
-use crate::command::{Command, Kind, flag, flag_with, required};
+use crate::command::{Command, CommandClass, Kind, Occurs, flag, flag_with, required};
 use crate::context::Context;
 use crate::failure::{At, Failure, unless};
-use crate::options::{Call, at_most_one};
+use crate::options::Call;
 use crate::output::Output;
 use crate::text::parse_acl;
 
@@ -26,20 +26,20 @@ const KINDS: [(&str, &str); 4] = [("n", "count"), ("b", "bytes"), ("B", "byteHar
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "delquota",
-        usage: "[-n|-b|-N|-B] path",
+        class: CommandClass::Ordinary,
         help: "Remove the quota of a znode, or one of its limits",
         flags: &[
             flag("n", "Remove the soft limit on znodes"),
-            flag("b", "Remove the soft limit on bytes"),
-            flag("N", "Remove the hard limit on znodes"),
-            flag("B", "Remove the hard limit on bytes"),
+            flag("b", "Remove the soft limit on bytes").alternative(),
+            flag("N", "Remove the hard limit on znodes").alternative(),
+            flag("B", "Remove the hard limit on bytes").alternative(),
         ],
         arguments: &[required("path", Kind::Path)],
         run: delete,
     },
     Command {
         name: "listquota",
-        usage: "path",
+        class: CommandClass::ZkCliRead,
         help: "Print the quota of a znode and its current usage",
         flags: &[],
         arguments: &[required("path", Kind::Path)],
@@ -47,13 +47,13 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "setquota",
-        usage: "-n|-b|-N|-B val path",
+        class: CommandClass::Ordinary,
         help: "Limit the znodes or bytes of a subtree; soft limits are only logged by the servers",
         flags: &[
-            flag_with("n", "val", Kind::Number, "Soft limit on znodes, the path itself included"),
-            flag_with("b", "val", Kind::Number, "Soft limit on bytes"),
-            flag_with("N", "val", Kind::Number, "Hard limit on znodes"),
-            flag_with("B", "val", Kind::Number, "Hard limit on bytes"),
+            flag_with("n", "val", Kind::Number, "Soft limit on znodes, the path itself included").occurring(Occurs::Once),
+            flag_with("b", "val", Kind::Number, "Soft limit on bytes").alternative(),
+            flag_with("N", "val", Kind::Number, "Hard limit on znodes").alternative(),
+            flag_with("B", "val", Kind::Number, "Hard limit on bytes").alternative(),
         ],
         arguments: &[required("path", Kind::Path)],
         run: set,
@@ -106,10 +106,14 @@ fn read(session: &mut Session, path: &str, name: &str) -> Result<Option<Track>, 
     Ok(found.map(|(data, _)| Track::parse(&data.unwrap_or_default())))
 }
 
+/// The index in `KINDS` of the limit that a flag selects.
+fn chosen_kind(call: &Call) -> Option<usize> {
+    KINDS.iter().position(|(letter, _)| call.has(letter))
+}
+
 fn set(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
-    let names: Vec<&str> = KINDS.iter().map(|(letter, _)| *letter).collect();
-    let letter = at_most_one(call, &names)?.ok_or(Failure::Usage(call.command))?;
-    let kind = names.iter().position(|name| *name == letter).ok_or(Failure::Usage(call.command))?;
+    let kind = chosen_kind(call).ok_or(Failure::Usage(call.command))?;
+    let (letter, _) = KINDS[kind];
     let is_count = matches!(letter, "n" | "N");
     let value = call.value(letter).unwrap_or_default();
     // The servers read counts as 32 bits, bytes as 64.
@@ -140,7 +144,7 @@ fn set(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
 /// Sets one limit, and creates the quota znodes if they are missing. Returns all limits and the current usage.
 fn set_limit(session: &mut Session, path: &str, kind: usize, limit: i64) -> Result<(Track, Track), Failure> {
     if session.exists(path, false).at(path)?.is_none() {
-        return Err(Failure::Message(format!("{path} does not exist.")));
+        return Err(Failure::Prevented(format!("{path} does not exist.")));
     }
     let mut limits = read(session, path, LIMITS)?;
     if limits.is_none() {
@@ -167,14 +171,14 @@ fn set_limit(session: &mut Session, path: &str, kind: usize, limit: i64) -> Resu
 fn refuse_nested(session: &mut Session, path: &str) -> Result<(), Failure> {
     for (at, _) in path.match_indices('/').skip(1) {
         if read(session, &path[..at], LIMITS)?.is_some() {
-            return Err(Failure::Message(format!("{path} has a parent {} which has a quota", &path[..at])));
+            return Err(Failure::Prevented(format!("{path} has a parent {} which has a quota", &path[..at])));
         }
     }
     let mut below = vec![path.to_owned()];
     while let Some(parent) = below.pop() {
         let Some(names) = unless(ErrorCode::NO_NODE, session.children(&format!("{ROOT}{parent}"), false).at(path))? else { continue };
         if names.iter().any(|name| name == LIMITS) {
-            return Err(Failure::Message(format!("{path} has a child {parent} which has a quota")));
+            return Err(Failure::Prevented(format!("{path} has a child {parent} which has a quota")));
         }
         below.extend(names.into_iter().map(|name| format!("{parent}/{name}")));
     }
@@ -199,8 +203,7 @@ fn list(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failu
 }
 
 fn delete(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
-    let names: Vec<&str> = KINDS.iter().map(|(letter, _)| *letter).collect();
-    let kind = at_most_one(call, &names)?.and_then(|letter| names.iter().position(|name| *name == letter));
+    let kind = chosen_kind(call);
     let path = call.path(0)?;
     let mut session = context.session()?;
     let full = session.full_path(path);

@@ -1,4 +1,4 @@
-//! Commands that read znodes: get, getAcl, getAllChildrenNumber, getEphemerals, ls, stat.
+//! Commands that read znodes: get, getAcl, getAllChildrenNumber, getEphemerals, ls, ls2, stat.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -6,7 +6,7 @@ use paddock_console::notation::{add_data, perms};
 use paddock_proto::error_code::ErrorCode;
 use serde_json::{Map, Value, json};
 
-use crate::command::{Command, Flag, Kind, flag, optional, required};
+use crate::command::{Argument, Command, CommandClass, Flag, Kind, flag, legacy, optional, required};
 use crate::context::Context;
 use crate::failure::{At, Failure};
 use crate::options::Call;
@@ -15,25 +15,27 @@ use crate::subtree::listing;
 use crate::text::{acl_json, hex_dump, print_stat, stat_json};
 
 const STAT: Flag = flag("s", "Print the stat too");
+/// In ZooKeeper 3.4, any word after the path sets a watch.
+const PATH_AND_WATCH: &[Argument] = &[required("path", Kind::Path), legacy("watch", Kind::Text).or_empty()];
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "get",
-        usage: "[-s] [-w] [-b] [-x] path",
+        class: CommandClass::ZkCliRead,
         help: "Print the data of a znode",
         flags: &[
             STAT,
             flag("w", "Watch the znode for changes"),
-            flag("b", "Print the data as base64"),
-            flag("x", "Print the data as a hex dump"),
+            flag("b", "Print the data as base64; takes precedence over --raw"),
+            flag("x", "Print the data as a hex dump; takes precedence over -b and --raw"),
             flag("raw", "Print the raw bytes, without a trailing newline"),
         ],
-        arguments: &[required("path", Kind::Path)],
+        arguments: PATH_AND_WATCH,
         run: get,
     },
     Command {
         name: "getAcl",
-        usage: "[-s] path",
+        class: CommandClass::ZkCliRead,
         help: "Print the ACL of a znode",
         flags: &[STAT],
         arguments: &[required("path", Kind::Path)],
@@ -41,7 +43,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "getAllChildrenNumber",
-        usage: "path",
+        class: CommandClass::ZkCliRead,
         help: "Count the znodes below a znode",
         flags: &[],
         arguments: &[required("path", Kind::Path)],
@@ -49,7 +51,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "getEphemerals",
-        usage: "path",
+        class: CommandClass::ZkCliRead,
         help: "List the ephemeral znodes of this session",
         flags: &[],
         arguments: &[optional("path", Kind::Path)],
@@ -57,18 +59,30 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "ls",
-        usage: "[-s] [-w] [-R] path",
+        class: CommandClass::ZkCliRead,
         help: "List the children of a znode",
-        flags: &[STAT, flag("w", "Watch for changes to the children"), flag("R", "List the whole subtree, one path per line")],
-        arguments: &[required("path", Kind::Path)],
+        flags: &[
+            STAT,
+            flag("w", "Watch for changes to the children"),
+            flag("R", "List the whole subtree, one path per line and without stats"),
+        ],
+        arguments: PATH_AND_WATCH,
         run: ls,
     },
     Command {
+        name: "ls2",
+        class: CommandClass::ZkCliRead,
+        help: "List the children of a znode with its stat (the name of ls -s in ZooKeeper 3.4 and 3.5)",
+        flags: &[],
+        arguments: PATH_AND_WATCH,
+        run: ls2,
+    },
+    Command {
         name: "stat",
-        usage: "[-w] path",
+        class: CommandClass::ZkCliRead,
         help: "Print the stat of a znode",
         flags: &[flag("w", "Watch the znode for changes")],
-        arguments: &[required("path", Kind::Path)],
+        arguments: PATH_AND_WATCH,
         run: stat,
     },
 ];
@@ -141,7 +155,7 @@ fn count(context: &Context, call: &Call, output: &mut Output) -> Result<(), Fail
 }
 
 fn ephemerals(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
-    let path = if call.arguments().is_empty() { "/" } else { call.path(0)? };
+    let path = if call.argument(0).is_none() { "/" } else { call.path(0)? };
     let mut paths = context.session()?.ephemerals(path).at(path)?;
     paths.sort_unstable();
     output.line(format!("[{}]", paths.join(", ")))?;
@@ -152,12 +166,21 @@ fn ls(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure
     let watch = watches(call, output);
     let path = call.path(0)?;
     if call.has("R") {
+        output.end_with_reader();
         return listing::visit(context, path, watch, |path| {
             output.line(path)?;
             output.item(|| path.into())
         });
     }
-    let (mut children, stat) = if call.has("s") || output.is_json() {
+    list_children(context, path, watch, call.has("s"), output)
+}
+
+fn ls2(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
+    list_children(context, call.path(0)?, call.argument(1).is_some(), true, output)
+}
+
+fn list_children(context: &Context, path: &str, watch: bool, with_stat: bool, output: &mut Output) -> Result<(), Failure> {
+    let (mut children, stat) = if with_stat || output.is_json() {
         let (children, stat) = context.session()?.children_and_stat(path, watch).at(path)?;
         (children, Some(stat))
     } else {

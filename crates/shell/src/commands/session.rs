@@ -4,7 +4,7 @@ use paddock_client::servers;
 use paddock_client::words::{self, Answer};
 use serde_json::{Value, json};
 
-use crate::command::{Command, Kind, optional, required};
+use crate::command::{Command, CommandClass, Kind, optional, required};
 use crate::context::Context;
 use crate::failure::{At, Failure};
 use crate::options::Call;
@@ -22,15 +22,15 @@ const WORDS: &[&str] = &[
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "addauth",
-        usage: "scheme auth",
+        class: CommandClass::Prerequisite,
         help: "Authenticate the session, e.g. addauth digest alice:secret",
         flags: &[],
-        arguments: &[required("scheme", Kind::OneOf(&["digest"])), optional("auth", Kind::Text)],
+        arguments: &[required("scheme", Kind::OneOf(&["digest"])), required("auth", Kind::Text)],
         run: add_auth,
     },
     Command {
         name: "close",
-        usage: "",
+        class: CommandClass::Ordinary,
         help: "Close the session, which deletes its ephemeral znodes; connect opens a new session",
         flags: &[],
         arguments: &[],
@@ -38,7 +38,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "connect",
-        usage: "host:port",
+        class: CommandClass::Prerequisite,
         help: "Close the session, which deletes its ephemeral znodes, and open a new session on the same or another server",
         flags: &[],
         arguments: &[optional("host:port", Kind::Server)],
@@ -46,16 +46,23 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "sync",
-        usage: "path",
+        class: CommandClass::ZkCliRead,
         help: "Wait until the server has applied all previously committed writes",
         flags: &[],
         arguments: &[required("path", Kind::Path)],
         run: sync,
     },
-    Command { name: "version", usage: "", help: "Print the version of this shell", flags: &[], arguments: &[], run: version },
+    Command {
+        name: "version",
+        class: CommandClass::ZkCliRead,
+        help: "Print the version of this shell",
+        flags: &[],
+        arguments: &[],
+        run: version,
+    },
     Command {
         name: "whoami",
-        usage: "",
+        class: CommandClass::ZkCliRead,
         help: "Print the authenticated identities of this session",
         flags: &[],
         arguments: &[],
@@ -63,7 +70,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "word",
-        usage: "word",
+        class: CommandClass::Ordinary,
         help: "Print the answer of each server to a four-letter word, e.g. word mntr",
         flags: &[],
         arguments: &[required("word", Kind::OneOf(WORDS))],
@@ -73,7 +80,8 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 fn add_auth(context: &Context, call: &Call, _: &mut Output) -> Result<(), Failure> {
     let scheme = call.argument(0).ok_or(Failure::Usage(call.command))?;
-    context.authenticate(scheme, call.argument(1).unwrap_or_default())
+    let credentials = call.argument(1).ok_or(Failure::Usage(call.command))?;
+    context.authenticate(scheme, credentials)
 }
 
 fn close(context: &Context, _: &Call, _: &mut Output) -> Result<(), Failure> {
@@ -83,9 +91,7 @@ fn close(context: &Context, _: &Call, _: &mut Output) -> Result<(), Failure> {
 fn connect(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let server = call.argument(0).map_or_else(|| context.server(), str::to_owned);
     // Ignore a failure to close the old session, which then expires after its timeout.
-    if let Err(failure @ Failure::Message(_)) = context.close(Some(&server)) {
-        return Err(failure);
-    }
+    let _ = context.close(Some(&server));
     let id = context.session()?.id();
     output.json(|| json!({ "server": server, "session": id.0 }))
 }
@@ -130,5 +136,5 @@ fn word(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failu
         };
         failures.push(format!("{host}: {why}"));
     }
-    if failures.is_empty() { Ok(()) } else { Err(Failure::Message(failures.join("\n"))) }
+    if failures.is_empty() { Ok(()) } else { Err(Failure::Prevented(failures.join("\n"))) }
 }

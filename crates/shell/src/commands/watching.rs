@@ -4,10 +4,10 @@ use paddock_client::watches::Kind as WatchKind;
 use paddock_proto::error_code::ErrorCode;
 use serde_json::json;
 
-use crate::command::{Command, Kind, flag, flag_with, optional, required};
+use crate::command::{Command, CommandClass, Kind, flag, flag_with, optional, required};
 use crate::context::{Context, watcher};
 use crate::failure::{At, Failure};
-use crate::options::{Call, at_most_one};
+use crate::options::Call;
 use crate::output::Output;
 
 const MODES: &[&str] = &["PERSISTENT", "PERSISTENT_RECURSIVE"];
@@ -15,15 +15,15 @@ const MODES: &[&str] = &["PERSISTENT", "PERSISTENT_RECURSIVE"];
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "addWatch",
-        usage: "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - default is PERSISTENT_RECURSIVE",
+        class: CommandClass::ZkCliRead,
         help: "Watch a znode or subtree until the watch is removed",
-        flags: &[flag_with("m", "mode", Kind::OneOf(MODES), "The znode and its children, or the whole subtree")],
+        flags: &[flag_with("m", "mode", Kind::OneOf(MODES), "PERSISTENT for the znode, or PERSISTENT_RECURSIVE (the default)")],
         arguments: &[required("path", Kind::Path)],
         run: add,
     },
     Command {
         name: "printwatches",
-        usage: "on|off",
+        class: CommandClass::Ordinary,
         help: "Turn the printing of watch events on or off",
         flags: &[],
         arguments: &[optional("on|off", Kind::OneOf(&["on", "off"]))],
@@ -31,14 +31,14 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "removewatches",
-        usage: "path [-c|-d|-a] [-l]",
+        class: CommandClass::Ordinary,
         help: "Remove the watches on a znode",
         flags: &[
             flag("c", "Remove child watches"),
-            flag("d", "Remove data watches"),
-            flag("a", "Remove all watches (the default)"),
-            flag("p", "Remove the persistent watch"),
-            flag("r", "Remove the persistent recursive watch"),
+            flag("d", "Remove data watches").alternative(),
+            flag("a", "Remove all watches (the default)").alternative(),
+            flag("p", "Remove the persistent watch").alternative(),
+            flag("r", "Remove the persistent recursive watch").alternative(),
             flag("l", "Remove the watches locally if no server is connected"),
         ],
         arguments: &[required("path", Kind::Path)],
@@ -50,7 +50,7 @@ fn add(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     let is_recursive = match call.value("m").map(str::to_ascii_uppercase).as_deref() {
         None | Some("PERSISTENT_RECURSIVE") => true,
         Some("PERSISTENT") => false,
-        Some(_) => return Err(Failure::Usage(call.command)),
+        Some(other) => return Err(Failure::Message(format!("-m {other:?}: takes {}", MODES.join(" or ")))),
     };
     let path = call.path(0)?;
     context.session()?.add_watch(path, is_recursive).at(path)?;
@@ -68,7 +68,7 @@ fn print(context: &Context, call: &Call, output: &mut Output) -> Result<(), Fail
 }
 
 fn remove(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
-    let kind = match at_most_one(call, &["c", "d", "a", "p", "r"])? {
+    let kind = match ["c", "d", "p", "r"].into_iter().find(|name| call.has(name)) {
         Some("c") => Some(WatchKind::Children),
         Some("d") => Some(WatchKind::Data),
         Some("p") => Some(WatchKind::Persistent),

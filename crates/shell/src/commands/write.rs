@@ -14,7 +14,7 @@ use paddock_proto::records::client::{DeleteRequest, SetAclRequest};
 use paddock_proto::records::data::{Acl, Stat};
 use serde_json::{Value, json};
 
-use crate::command::{Command, Flag, Kind, flag, flag_with, optional, required};
+use crate::command::{Argument, Command, CommandClass, Flag, Kind, flag, flag_with, legacy, optional, required};
 use crate::context::Context;
 use crate::failure::{At, Failure, unless};
 use crate::options::Call;
@@ -33,11 +33,12 @@ const BATCH_BYTES: usize = 256 << 10;
 
 const STAT: Flag = flag("s", "Print the stat too");
 const FILE: Flag = flag_with("file", "file", Kind::File, "Take the data from a file, byte for byte; - is standard input");
+const OLD_VERSION: Argument = legacy("version", Kind::Number).or_flag("v");
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "create",
-        usage: "[-s] [-e] [-c] [-t ttl] path [data] [acl]",
+        class: CommandClass::Ordinary,
         help: "Create a znode",
         flags: &[
             flag("s", "Sequential: add a number to the name"),
@@ -47,20 +48,20 @@ pub(crate) const COMMANDS: &[Command] = &[
             flag_with("t", "ttl", Kind::Number, "TTL in ms: the znode is deleted if it has no children and is unmodified for this long"),
             FILE,
         ],
-        arguments: &[required("path", Kind::Path), optional("data", Kind::Text), optional("acl", Kind::Acl)],
+        arguments: &[required("path", Kind::Path), optional("data", Kind::Text).or_empty().or_flag("file"), optional("acl", Kind::Acl)],
         run: create,
     },
     Command {
         name: "delete",
-        usage: "[-v version] path",
+        class: CommandClass::Ordinary,
         help: "Delete a znode without children",
         flags: &[flag_with("v", "version", Kind::Number, "Only if the data has this version")],
-        arguments: &[required("path", Kind::Path)],
+        arguments: &[required("path", Kind::Path), OLD_VERSION],
         run: delete,
     },
     Command {
         name: "deleteall",
-        usage: "path [-b batch size]",
+        class: CommandClass::Ordinary,
         help: "Delete a znode and all its descendants, with their data, without asking for confirmation",
         flags: &[flag_with("b", "size", Kind::Number, "Number of znodes to delete per request")],
         arguments: &[required("path", Kind::Path)],
@@ -68,7 +69,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "rmr",
-        usage: "path",
+        class: CommandClass::Ordinary,
         help: "Delete a znode and all its descendants, with their data (the name of deleteall in ZooKeeper 3.4 and 3.5)",
         flags: &[],
         arguments: &[required("path", Kind::Path)],
@@ -76,7 +77,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "set",
-        usage: "path data [-s] [-v version] [-b]",
+        class: CommandClass::Ordinary,
         help: "Replace the data of a znode",
         flags: &[
             STAT,
@@ -84,12 +85,12 @@ pub(crate) const COMMANDS: &[Command] = &[
             flag("b", "The data is given as base64"),
             FILE,
         ],
-        arguments: &[required("path", Kind::Path), optional("data", Kind::Text)],
+        arguments: &[required("path", Kind::Path), required("data", Kind::Text).or_empty().or_flag("file"), OLD_VERSION],
         run: set,
     },
     Command {
         name: "setAcl",
-        usage: "[-s] [-v version] [-R] path acl",
+        class: CommandClass::Ordinary,
         help: "Replace the ACL of a znode",
         flags: &[
             STAT,
@@ -101,9 +102,17 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
 ];
 
-/// Returns the data for a znode, from `--file` if given, or else from `argument`.
-fn data(context: &Context, call: &Call, argument: Option<&str>) -> Result<Option<Vec<u8>>, Failure> {
-    let Some(file) = call.value("file") else { return Ok(argument.map(|text| text.as_bytes().to_vec())) };
+/// Returns the expected version, from `-v` or from ZooKeeper 3.4's argument number `index`.
+fn version(call: &Call, index: usize) -> Result<i32, Failure> {
+    match call.argument(index) {
+        Some(word) => word.parse().map_err(|_| Failure::Message(format!("version {word:?}: not a whole number in range"))),
+        None => Ok(call.number("v")?.unwrap_or(ANY_VERSION)),
+    }
+}
+
+/// Returns the data for a znode, from `--file` or from the argument after the path.
+fn data(context: &Context, call: &Call) -> Result<Option<Vec<u8>>, Failure> {
+    let Some(file) = call.value("file") else { return Ok(call.argument(1).map(|text| text.as_bytes().to_vec())) };
     let wrong = |why: &str| Failure::Message(format!("--file {file}: {why}"));
     let input: Box<dyn Read> = match file {
         "-" if !context.is_one_shot() => {
@@ -133,10 +142,8 @@ fn create(context: &Context, call: &Call, output: &mut Output) -> Result<(), Fai
         _ => {}
     }
     let path = call.path(0)?;
-    // With --file, the ACL follows the path.
-    let (text, acl) = if call.has("file") { (None, call.argument(1)) } else { (call.argument(1), call.argument(2)) };
-    let data = data(context, call, text)?;
-    let acl = parse_acl(acl.unwrap_or("world:anyone:cdrwa"))?;
+    let data = data(context, call)?;
+    let acl = parse_acl(call.argument(2).unwrap_or("world:anyone:cdrwa"))?;
     let mode = match (ephemeral, sequential) {
         _ if container => create_mode::CONTAINER,
         (false, false) => create_mode::PERSISTENT,
@@ -156,7 +163,7 @@ fn create(context: &Context, call: &Call, output: &mut Output) -> Result<(), Fai
         }
         Err(failure @ Failure::Refused { code: ErrorCode::NO_NODE, .. }) if output.is_for_person() => {
             let missing = ancestors(path).find(|ancestor| matches!(session.exists(ancestor, false), Ok(None)));
-            let named = |missing| Failure::Message(format!("Node does not exist: {missing}; `create -p` creates missing parents"));
+            let named = |missing| Failure::Prevented(format!("Node does not exist: {missing}; `create -p` creates missing parents"));
             return Err(missing.map_or(failure, named));
         }
         outcome => outcome?,
@@ -186,13 +193,10 @@ fn create_parents(session: &mut Session, path: &str, acl: &[Acl<'_>]) -> Result<
 
 fn delete(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     let path = call.path(0)?;
-    let version = match call.argument(1) {
-        Some(version) if !call.has("v") => {
-            output.note("'delete path [version]' has been deprecated. Please use 'delete [-v version] path' instead.");
-            version.parse().map_err(|_| Failure::Message(format!("version {version:?}: not a whole number in range")))?
-        }
-        _ => call.number("v")?.unwrap_or(ANY_VERSION),
-    };
+    let version = version(call, 1)?;
+    if call.argument(1).is_some() {
+        output.note("'delete path [version]' has been deprecated. Please use 'delete [-v version] path' instead.");
+    }
     context.session()?.delete(path, version).at(path)?;
     output.json(|| json!({ "path": path }))
 }
@@ -201,6 +205,9 @@ fn delete_all(context: &Context, call: &Call, output: &mut Output) -> Result<(),
     let path = call.path(0)?;
     let size = call.number::<i32>("b").map_err(|_| Failure::Message("-b argument must be an int value".to_owned()))?;
     let size = size.map_or(BATCH, |size| size.max(1) as usize);
+    if context.session()?.full_path(path) == "/" {
+        return Err(Failure::Message("The root znode cannot be deleted, so nothing was deleted; name a subtree".to_owned()));
+    }
     let mut paths = listing::paths(context, path)?;
     // The listing has parents first, but children must be deleted first.
     paths.reverse();
@@ -224,7 +231,7 @@ fn delete_all(context: &Context, call: &Call, output: &mut Output) -> Result<(),
     }
     match refused {
         None => output.json(|| json!({ "path": path, "deleted": deleted })),
-        Some(code) => Err(Failure::Message(format!(
+        Some(code) => Err(Failure::Prevented(format!(
             "Failed to delete some node(s) in the subtree!\n{} of {} znodes are left: {code}",
             paths.len() - deleted,
             paths.len()
@@ -263,19 +270,9 @@ fn write_each<R: Encode>(
 }
 
 fn set(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
-    if call.argument(1).is_none() && !call.has("file") {
-        return Err(Failure::Usage(call.command));
-    }
     let path = call.path(0)?;
-    let given = if call.has("file") { 1 } else { 2 };
-    // ZooKeeper 3.4 had `set path data version`.
-    let version = match call.argument(given) {
-        Some(word) => word.parse().map_err(|_| {
-            Failure::Message(format!("{word:?} follows the data: put a value with spaces in quotes\n{}", call.command.usage_line()))
-        })?,
-        None => ANY_VERSION,
-    };
-    let mut data = data(context, call, call.argument(1))?;
+    let version = version(call, 2)?;
+    let mut data = data(context, call)?;
     if call.has("b") {
         let text = data.unwrap_or_default();
         let decoded = STANDARD
@@ -283,7 +280,6 @@ fn set(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
             .map_err(|error| Failure::Message(format!("-b: the data is not valid base64: {error}")))?;
         data = Some(decoded);
     }
-    let version = call.number("v")?.unwrap_or(version);
     let stat = context.session()?.set(path, data.as_deref(), version).at(path)?;
     super::print_asked_stat(call, &stat, output)?;
     output.json(|| json!({ "path": path, "stat": stat_json(&stat) }))

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::acl_text;
 use super::place::RemoteSubtree;
 use super::walk::{Extent, Walk, WalkStep, Znode};
-use crate::command::{Command, Kind, flag, required};
+use crate::command::{Command, CommandClass, Kind, flag, required};
 use crate::context::Context;
 use crate::failure::{At, Failure};
 use crate::options::Call;
@@ -21,7 +21,7 @@ const TROUBLE: u8 = 2;
 
 pub(super) const DIFF: Command = Command {
     name: "diff",
-    usage: "[--values] [--no-acl] first second",
+    class: CommandClass::Ordinary,
     help: "Compare two subtrees, also on other servers: host:port/path. Exit code 0: same, 1: different, 2: error",
     flags: &[flag("values", "Print the data that differ"), flag("no-acl", "Compare the data only")],
     arguments: &[required("first", Kind::RemotePath), required("second", Kind::RemotePath)],
@@ -65,7 +65,8 @@ impl Side {
 fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
     match compare(context, call, output) {
         Ok(0) => Ok(()),
-        Ok(_) => Err(Failure::Code(1)),
+        // Only differences are printed, so a closed pipe also means that there is one.
+        Ok(_) | Err(Failure::Unread) => Err(Failure::Code(1)),
         Err(Failure::Stopped) => Err(Failure::Stopped),
         Err(failure) => Err(Failure::WithCode(TROUBLE, Box::new(failure))),
     }
@@ -77,6 +78,7 @@ fn compare(context: &Context, call: &Call, output: &mut Output) -> Result<u64, F
     let mut second = Side::open(context, call, 1)?;
     let mut count = 0;
     let mut first_masked = None;
+    output.end_with_reader();
     output.list();
     loop {
         if context.interrupted.load(atomic::Ordering::Relaxed) {
@@ -105,7 +107,7 @@ fn compare(context: &Context, call: &Call, output: &mut Output) -> Result<u64, F
              such credentials with addauth, or use --no-acl"
         );
         if count == 0 {
-            return Err(Failure::Message(reason));
+            return Err(Failure::Prevented(reason));
         }
         output.note(reason);
     }

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::place::RemoteSubtree;
 use super::walk::Extent;
-use crate::command::{Command, Kind, flag_with, required};
+use crate::command::{Command, CommandClass, Kind, flag_with, required};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::options::Call;
@@ -18,7 +18,7 @@ const LISTED: usize = 20;
 
 pub(super) const DU: Command = Command {
     name: "du",
-    usage: "[-n count] path",
+    class: CommandClass::Ordinary,
     help: "Print bytes and znodes below a path, and below its largest children",
     flags: &[flag_with("n", "count", Kind::Number, "Number of children to list (default 20)")],
     arguments: &[required("path", Kind::RemotePath)],

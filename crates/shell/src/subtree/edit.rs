@@ -15,9 +15,10 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 
 use super::place::RemoteSubtree;
-use crate::command::{Command, Kind, required};
+use crate::command::{Command, CommandClass, Kind, required};
 use crate::context::Context;
 use crate::failure::{At, Failure};
+use crate::interrupt;
 use crate::options::Call;
 use crate::output::Output;
 use crate::terminal::mode::lend;
@@ -27,7 +28,7 @@ const ATTEMPTS: usize = 3;
 
 pub(super) const EDIT: Command = Command {
     name: "edit",
-    usage: "path",
+    class: CommandClass::Ordinary,
     help: "Change the data of a znode in $VISUAL or $EDITOR, unless another client changes it meanwhile",
     flags: &[],
     arguments: &[required("path", Kind::RemotePath)],
@@ -41,7 +42,7 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     drop(place.session.close());
     let old = old.unwrap_or_default();
     let file = write_file(&place.path, &old).map_err(|error| Failure::Message(format!("cannot write a temporary file: {error}")))?;
-    let edited = run_editor(&file);
+    let edited = interrupt::postponed(|| run_editor(&file));
     // Ignore any Ctrl-C that was pressed in the editor.
     context.interrupted.store(false, Ordering::Relaxed);
     let new = without_added_line_end(&old, fs::read(&file).map_err(|error| Failure::Message(format!("{}: {error}", file.display())))?);
@@ -100,8 +101,11 @@ fn write(context: &Context, call: &Call, data: &[u8], opened: &Stat) -> Result<i
     loop {
         let mut place = RemoteSubtree::open(context, call, 0)?;
         let (current, stat) = place.session.get(&place.path, false).at(&place.name)?;
-        // Compare zxids instead of versions, because the version restarts at 0 if a znode is deleted and recreated.
-        if (stat.czxid, stat.mzxid) != (opened.czxid, opened.mzxid) {
+        // The version does not reveal this, because it restarts at 0.
+        if stat.czxid != opened.czxid {
+            return Err(Failure::Message(format!("{}: another client has deleted and recreated it since you opened it", place.name)));
+        }
+        if stat.mzxid != opened.mzxid {
             // An earlier attempt succeeded, but its reply was lost.
             if attempt > 1 && stat.version == opened.version.wrapping_add(1) && current.as_deref() == Some(data) {
                 return Ok(stat.version);

@@ -15,9 +15,10 @@ use super::place::RemoteSubtree;
 use super::record::{ZnodeKind, ZnodeRecord};
 use super::report::Reporter;
 use super::transfer::ZnodeSource;
-use crate::command::{Command, Kind, flag, flag_with, optional, required};
+use crate::command::{Command, CommandClass, Kind, flag, flag_with, optional, required};
 use crate::context::Context;
 use crate::failure::Failure;
+use crate::interrupt;
 use crate::options::Call;
 use crate::output::Output;
 
@@ -28,7 +29,7 @@ const PROGRESS_EVERY: u64 = 1_000;
 
 pub(super) const EXPORT: Command = Command {
     name: "export",
-    usage: "[--force] [--container pattern] path [file]",
+    class: CommandClass::Prerequisite,
     help: "Write a subtree with its ACLs as JSON, which import reads; ephemeral znodes are left out",
     flags: &[
         flag("force", "Overwrite an existing file; its contents are lost"),
@@ -55,22 +56,22 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     let source = place.name.clone();
     let mut export = Export { subtree: Subtree::new(place), containers, reporter: Reporter::new(context, output) };
     let znodes = match file {
-        None => export.write(Pipe(output)),
+        None => export.write_to_output(output),
         Some(name) => export.write_file(name, is_forced),
     }?;
-    let ephemerals = export.subtree.ephemerals;
-    if let Some(warning) = export.containers.and_then(|containers| containers.warning()) {
-        output.note(warning);
+    let omissions = export.subtree.omissions;
+    for warning in export.containers.and_then(|containers| containers.warning()).into_iter().chain(omissions.warning()) {
+        output.warn(&warning);
     }
-    let left_out = match ephemerals {
+    let left_out = match omissions.ephemerals {
         0 => String::new(),
         count => format!(", {count} ephemeral znodes left out"),
     };
     output.note(format!("{source}: {znodes} znodes written to {}{left_out}", file.unwrap_or("standard output")));
-    match file {
-        None => output.flush(),
-        Some(file) => output.json(|| json!({ "path": source, "file": file, "znodes": znodes, "ephemerals": ephemerals })),
+    if let Some(file) = file {
+        output.json(|| json!({ "path": source, "file": file, "znodes": znodes, "ephemerals": omissions.ephemerals }))?;
     }
+    omissions.check()
 }
 
 fn exists(name: &str) -> Failure {
@@ -106,10 +107,10 @@ impl ContainerMarker {
 
     fn warning(&self) -> Option<String> {
         match (self.marked, self.spared) {
-            (0, 0) => Some("warning: --container matched no znode. The pattern is relative to the exported path".to_owned()),
+            (0, 0) => Some("--container matched no znode. The pattern is relative to the exported path".to_owned()),
             (_, 0) => None,
             (_, spared) => Some(format!(
-                "warning: {spared} deeper znodes have data, so --container left them persistent. A pattern that ends in /** marks them too"
+                "{spared} deeper znodes have data, so --container left them persistent. A pattern that ends in /** marks them too"
             )),
         }
     }
@@ -138,20 +139,27 @@ impl Export {
             if znodes.is_multiple_of(PROGRESS_EVERY) {
                 reporter.progress(znodes, None);
             }
-            let written = if reporter.is_interrupted() { Err(io::ErrorKind::BrokenPipe.into()) } else { json.add(&record) };
+            let written = if reporter.is_interrupted() { Err(Failure::Stopped) } else { json.add(&record).map_err(unwritten) };
             written.map_err(|error| {
-                failure = Some(unwritten(error));
+                failure = Some(error);
                 String::new()
             })
         });
         match (read, failure) {
             (_, Some(failure)) => Err(failure),
             (Err(why), None) => Err(Failure::Message(why)),
-            (Ok(()), None) => {
-                json.finish().map_err(unwritten)?;
+            (Ok(counters), None) => {
+                json.finish(&counters).map_err(unwritten)?;
                 Ok(znodes)
             }
         }
+    }
+
+    fn write_to_output(&mut self, output: &mut Output) -> Result<u64, Failure> {
+        output.end_with_reader();
+        let znodes = self.write(Pipe(output))?;
+        output.flush()?;
+        Ok(znodes)
     }
 
     /// Writes the file atomically, so that it appears only when it is complete.
@@ -163,20 +171,20 @@ impl Export {
             Ok(_) => guarded::target_of(Path::new(name)).map_err(bad)?,
             Err(_) => Path::new(name).to_path_buf(),
         };
-        let mut file = NewFile::beside(&path, 0o600).map_err(bad)?;
-        let znodes = self.write(&mut file)?;
-        let kept = if is_forced { file.replace(&path) } else { file.add(&path) };
-        kept.map_err(|error| if error.kind() == io::ErrorKind::AlreadyExists { exists(name) } else { bad(error) })?;
-        Ok(znodes)
+        // After Ctrl-C, the temporary file must be removed before the process ends.
+        interrupt::postponed(|| {
+            let mut file = NewFile::beside(&path, 0o600).map_err(bad)?;
+            let znodes = self.write(&mut file)?;
+            let kept = if is_forced { file.replace(&path) } else { file.add(&path) };
+            kept.map_err(|error| if error.kind() == io::ErrorKind::AlreadyExists { exists(name) } else { bad(error) })?;
+            Ok(znodes)
+        })
     }
 }
 
-/// Converts a write error. A closed pipe ends the command silently, as Ctrl-C does.
+/// Converts a write error. A `Pipe` passes the failures of standard output through it.
 fn unwritten(error: io::Error) -> Failure {
-    match error.kind() {
-        io::ErrorKind::BrokenPipe => Failure::Stopped,
-        _ => Failure::Message(format!("cannot write the export: {error}")),
-    }
+    error.downcast().unwrap_or_else(|error| Failure::Message(format!("cannot write the export: {error}")))
 }
 
 /// Adapts a command's standard output to `Write`.
@@ -184,11 +192,7 @@ struct Pipe<'a>(&'a mut Output);
 
 impl Write for Pipe<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self.0.document(bytes) {
-            Ok(()) => Ok(bytes.len()),
-            Err(Failure::Stopped) => Err(io::ErrorKind::BrokenPipe.into()),
-            Err(failure) => Err(io::Error::other(failure.to_string())),
-        }
+        self.0.document(bytes).map(|()| bytes.len()).map_err(io::Error::other)
     }
 
     fn flush(&mut self) -> io::Result<()> {

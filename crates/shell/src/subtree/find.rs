@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::place::RemoteSubtree;
 use super::walk::{Extent, Znode};
-use crate::command::{Command, Kind, flag, flag_with, required};
+use crate::command::{Command, CommandClass, Kind, flag, flag_with, required};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::options::Call;
@@ -14,7 +14,7 @@ use crate::text::stat_json;
 
 pub(super) const FIND: Command = Command {
     name: "find",
-    usage: "[--name pattern] [--value text] [--ephemeral] [--leaf] [--larger bytes] [-L levels] path",
+    class: CommandClass::Ordinary,
     help: "List the znodes of a subtree that meet all conditions",
     flags: &[
         flag_with("name", "pattern", Kind::Text, "The znode name matches this glob: * any text, ? any character, [ab] a or b"),
@@ -64,6 +64,7 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     let mut place = RemoteSubtree::open(context, call, 0)?;
     let extent = Extent { data: conditions.value.is_some(), depth: call.number("L")?, ..Extent::default() };
     let root = place.path.clone();
+    output.end_with_reader();
     output.list();
     place.walk(context, extent, output, |znode, output| {
         let path = super::walk::full_path(&root, &znode.path);

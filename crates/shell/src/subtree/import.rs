@@ -5,13 +5,14 @@ use std::io::{self, Read, Seek, Write};
 
 use paddock_client::session::Options;
 
+use super::counters::CounterMap;
 use super::json_reader;
 use super::place::RemoteSubtree;
 use super::record::ZnodeRecord;
 use super::report::{self, Reporter, TRANSFER_FLAGS};
 use super::survey::SubtreeCheck;
 use super::transfer::{self, ZnodeSource};
-use crate::command::{Command, Kind, optional, required};
+use crate::command::{Command, CommandClass, Kind, optional, required};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::options::Call;
@@ -19,7 +20,7 @@ use crate::output::Output;
 
 pub(super) const IMPORT: Command = Command {
     name: "import",
-    usage: "[--overwrite | --keep] [--dry-run] path [file]",
+    class: CommandClass::Prerequisite,
     help: "Create the znodes of a JSON file, or of standard input, below a path",
     flags: TRANSFER_FLAGS,
     arguments: &[required("path", Kind::RemotePath), optional("file", Kind::File)],
@@ -76,14 +77,14 @@ impl<R: Read> Read for Tee<'_, R> {
 }
 
 impl ZnodeSource for JsonFile {
-    fn read(&mut self, each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>) -> Result<(), String> {
+    fn read(&mut self, each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>) -> Result<CounterMap, String> {
         self.file.rewind().map_err(|error| format!("{}: {error}", self.name))?;
         json_reader::read(&self.file, self.text_bytes_max, each).map_err(|why| format!("{}: {why}", self.name))
     }
 }
 
 fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
-    let rules = report::rules(call)?;
+    let rules = report::rules(call);
     // Allow for the largest value that `export` can read, plus the overhead of base64.
     let text_bytes_max = context.frame_bytes_max().max(Options::default().frame_bytes_max) / 2 * 3;
     let mut file = JsonFile::open(call.argument(1), text_bytes_max).map_err(Failure::Message)?;

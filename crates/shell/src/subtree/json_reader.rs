@@ -11,10 +11,11 @@ use paddock_proto::path;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
 use super::acl_text;
-use super::encoding;
+use super::counters::CounterMap;
 use super::json_writer::VERSION;
 use super::record::{ZnodeKind, ZnodeRecord, entry_bytes, open_acl};
 use super::walk::SharedAcl;
+use crate::encoding;
 
 /// Bytes read from the file at a time.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -30,22 +31,28 @@ const HINTS: [(&str, &str); 3] = [
     ("expected value", ": that is not JSON; the file must be as `export` writes it, without comments or other text"),
     ("EOF while parsing", ": the input is empty or truncated"),
 ];
-const FILE_KEYS: &[&str] = &["version", "source", "znodes"];
+const FILE_KEYS: &[&str] = &["version", "source", "znodes", "counters"];
 const ZNODE_KEYS: &[&str] = &["path", "data", "base64", "acl", "container", "ttl"];
 
 /// Calls `each` for every znode, in file order. An error from `each` stops the read, and is returned with the znode's line number. The
 /// parser holds each string in memory, so a znode with more than `text_bytes_max` bytes of text is also an error.
+/// Returns the recorded sequence counters.
 ///
 /// # Errors
 /// When the file is invalid. The message includes the line and column.
-pub(super) fn read(input: impl Read, text_bytes_max: usize, each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>) -> Result<(), String> {
+pub(super) fn read(
+    input: impl Read,
+    text_bytes_max: usize,
+    each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>,
+) -> Result<CounterMap, String> {
     let text = encoding::utf_8(input).map_err(|error| error.to_string())?;
     let bytes_since_znode = &Cell::new(0);
     let mut bounded = Bounded { text, bytes_since_znode, bytes_max: text_bytes_max, is_cut: false };
     let mut path = String::new();
     let outcome = {
         let mut json = serde_json::Deserializer::from_reader(BufReader::with_capacity(BUFFER_BYTES, &mut bounded));
-        json.deserialize_map(FileVisitor { each, last_acl: open_acl(), path: &mut path, bytes_since_znode }).and_then(|()| json.end())
+        json.deserialize_map(FileVisitor { each, last_acl: open_acl(), path: &mut path, bytes_since_znode })
+            .and_then(|counters| json.end().map(|()| counters))
     };
     let why = match outcome {
         outcome if bounded.is_cut => {
@@ -56,7 +63,7 @@ pub(super) fn read(input: impl Read, text_bytes_max: usize, each: &mut dyn FnMut
                  jute.maxbuffer in --client-configuration"
             )
         }
-        Ok(()) => return Ok(()),
+        Ok(counters) => return Ok(counters),
         Err(error) => error.to_string(),
     };
     let hint = hint_for_serde_json(&why);
@@ -80,7 +87,7 @@ fn shortened(message: String) -> String {
 /// would give no line number for that.
 struct Bounded<'a, R> {
     text: R,
-    /// `ZnodeVisitor` resets this after each znode.
+    /// The visitors reset this after each znode and counter.
     bytes_since_znode: &'a Cell<usize>,
     bytes_max: usize,
     is_cut: bool,
@@ -110,16 +117,17 @@ struct FileVisitor<'a> {
 }
 
 impl<'de> Visitor<'de> for FileVisitor<'_> {
-    type Value = ();
+    type Value = CounterMap;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an export: an object with the key \"znodes\"")
     }
 
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<CounterMap, A::Error> {
         let mut version = None;
         let mut source = None;
         let mut znodes = None;
+        let mut counters = None;
         while let Some(key) = map.next_key::<String>()? {
             match key.as_str() {
                 "version" => {
@@ -130,10 +138,35 @@ impl<'de> Visitor<'de> for FileVisitor<'_> {
                 }
                 "source" => set(&mut source, "source", || map.next_value::<String>())?,
                 "znodes" => set(&mut znodes, "znodes", || map.next_value_seed(With(ZnodesVisitor(&mut self))))?,
+                "counters" => set(&mut counters, "counters", || map.next_value_seed(With(CountersVisitor(self.bytes_since_znode))))?,
                 other => return Err(A::Error::unknown_field(other, FILE_KEYS)),
             }
         }
-        znodes.ok_or_else(|| A::Error::missing_field("znodes"))
+        znodes.ok_or_else(|| A::Error::missing_field("znodes"))?;
+        Ok(counters.unwrap_or_default())
+    }
+}
+
+/// Reader of the sequence counters. It holds `Bounded::bytes_since_znode`.
+struct CountersVisitor<'a>(&'a Cell<usize>);
+
+impl<'de> Visitor<'de> for CountersVisitor<'_> {
+    type Value = CounterMap;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("sequence counters: an object such as {\"/queue\": 50}")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<CounterMap, A::Error> {
+        let mut counters = CounterMap::new();
+        while let Some(path) = map.next_key_seed(With(Text(checked_path)))? {
+            if counters.contains_key(&path) {
+                return Err(A::Error::custom(format!("the counter of {path:?} is listed twice")));
+            }
+            counters.insert(path, map.next_value()?);
+            self.0.set(0);
+        }
+        Ok(counters)
     }
 }
 
@@ -317,11 +350,13 @@ mod tests {
         for record in &records {
             writer.add(record).expect("memory takes it");
         }
-        let text = writer.finish().expect("memory takes it");
+        let counters = CounterMap::from([("/".to_owned(), 7), ("/text/\u{200b} ".to_owned(), 50)]);
+        let text = writer.finish(&counters).expect("memory takes it");
+        assert_eq!(read(&text[..], TEXT_BYTES_MAX, &mut |_| Ok(())), Ok(counters));
         assert_eq!(read_all(&text).expect("is read"), records);
         let text = String::from_utf8(text).expect("is text");
         assert!(text.chars().all(|c| c == '\n' || !c.is_control()) && !text.contains(['\u{202e}', '\u{200b}']), "{text}");
-        assert!(text.contains("\"base64\": \"G1szMW0A\"") && text.lines().count() == records.len() + 2, "{text}");
+        assert!(text.contains("\"base64\": \"G1szMW0A\"") && text.lines().count() == records.len() + 5, "{text}");
         let crlf = text.replace('\n', "\r\n");
         assert_eq!(read_all(crlf.as_bytes()).expect("is read"), records);
         let utf_16: Vec<u8> = format!("\u{feff}{crlf}").encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -351,6 +386,9 @@ mod tests {
             ("{\"version\": 2, \"znodes\": []}".to_owned(), 1, "version 2 of the format is not known"),
             ("{\"version\": 1}".to_owned(), 1, "missing field `znodes`"),
             ("{\"znodes\": [],\n\"extra\": 1}".to_owned(), 2, "unknown field `extra`"),
+            ("{\"znodes\": [], \"counters\": {\n\"/\": -1}}".to_owned(), 2, "invalid value: integer `-1`"),
+            ("{\"znodes\": [], \"counters\": {\n\"q\": 1}}".to_owned(), 2, "is not the path of a znode"),
+            ("{\"znodes\": [], \"counters\": {\"/\": 1,\n\"/\": 2}}".to_owned(), 2, "is listed twice"),
             ("{\"znodes\": []}\nx".to_owned(), 2, "trailing characters"),
             (znode("{\"path\": \"/a\""), 4, "expected `,` or `}`"),
             (String::new(), 1, "the input is empty"),
@@ -375,7 +413,11 @@ mod tests {
             assert!(why.starts_with(&format!("{named} is too large: it has more than 1000 bytes")), "{why}");
         }
         let znodes = vec![format!("{{\"path\": \"/\", \"data\": \"{}\"}}", "x".repeat(900)); 1_000].join(",");
-        assert_eq!(read(format!("{{\"znodes\": [{znodes}]}}").as_bytes(), 1_000, &mut |_| Ok(())), Ok(()), "the limit is for each znode");
+        assert_eq!(
+            read(format!("{{\"znodes\": [{znodes}]}}").as_bytes(), 1_000, &mut |_| Ok(())).map(drop),
+            Ok(()),
+            "the limit is for each znode"
+        );
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Streams an export as JSON, with one znode per line.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::{self, Write};
 
@@ -8,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use paddock_console::characters::{JsonEscape, is_unsafe};
 
 use super::acl_text;
+use super::counters::CounterMap;
 use super::record::{ZnodeKind, ZnodeRecord, open_acl};
 use super::walk::SharedAcl;
 
@@ -69,11 +71,23 @@ impl<W: Write> JsonWriter<W> {
     }
 
     /// Writes the end of the file and gives the output back.
-    pub(super) fn finish(mut self) -> io::Result<W> {
-        self.output.write_all(b"\n]}\n")?;
+    pub(super) fn finish(mut self, counters: &CounterMap) -> io::Result<W> {
+        self.output.write_all(end_of_export(counters).as_bytes())?;
         self.output.flush()?;
         Ok(self.output)
     }
+}
+
+/// The text after the last znode. The counters come last, because only a parent's children show whether its counter must be recorded.
+#[must_use]
+pub fn end_of_export(counters: &BTreeMap<String, u32>) -> String {
+    let mut text = "\n]".to_owned();
+    for (index, (path, counter)) in counters.iter().enumerate() {
+        text.push_str(if index == 0 { ", \"counters\": {\n" } else { ",\n" });
+        push_text(&mut text, path);
+        let _ = write!(text, ": {counter}");
+    }
+    text + if counters.is_empty() { "}\n" } else { "\n}}\n" }
 }
 
 /// The data as text, if a person can read it: UTF-8 without control characters other than tabs and line ends.

@@ -15,7 +15,6 @@ mod counters;
 mod diff;
 mod du;
 mod edit;
-mod encoding;
 mod export;
 #[cfg(test)]
 mod fake;
@@ -37,6 +36,9 @@ mod transfer;
 mod tree;
 mod walk;
 mod watch;
+
+pub use counters::UnimpliedCounters;
+pub use json_writer::end_of_export;
 
 use super::command::Command;
 

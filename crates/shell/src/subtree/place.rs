@@ -76,7 +76,7 @@ impl RemoteSubtree {
         match refused {
             _ if is_missing => Err(Failure::Refused { code: ErrorCode::NO_NODE, path: self.name.clone() }),
             0 => Ok(()),
-            _ => Err(Failure::Message(format!("{refused} znodes could not be read; give credentials with addauth"))),
+            _ => Err(Failure::Prevented(format!("{refused} znodes could not be read; give credentials with addauth"))),
         }
     }
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use paddock_console as console;
 use serde_json::json;
 
+use super::copy::Omissions;
 use super::target::Existing;
 use super::transfer::{Rules, Transferred};
 use crate::command::{Flag, flag};
@@ -19,25 +20,25 @@ use crate::output::{Output, printable};
 /// Time between two lines of progress.
 const PROGRESS_PAUSE: Duration = Duration::from_secs(2);
 
-/// Flags for znodes that exist.
+/// The exit status of a copy that has finished, but lacks something.
+const INCOMPLETE: u8 = 3;
+
+/// The flags of `import` and `cp`.
 pub(super) const TRANSFER_FLAGS: &[Flag] = &[
     flag("overwrite", "Overwrite existing znodes; their current data and ACL are lost"),
-    flag("keep", "Leave existing znodes unchanged"),
+    flag("keep", "Leave existing znodes unchanged").alternative(),
+    flag("skip-counters", "Succeed even if a sequence counter cannot be restored; its numbers may then be issued again"),
     flag("dry-run", "Check everything and write nothing"),
 ];
 
 /// Reads the transfer rules from the flags.
-///
-/// # Errors
-/// When both `--overwrite` and `--keep` are given.
-pub(super) fn rules(call: &Call) -> Result<Rules, Failure> {
+pub(super) fn rules(call: &Call) -> Rules {
     let existing = match (call.has("overwrite"), call.has("keep")) {
-        (true, true) => return Err(Failure::Message("--overwrite and --keep cannot be used together".to_owned())),
-        (true, false) => Existing::Overwrite,
+        (true, _) => Existing::Overwrite,
         (false, true) => Existing::Keep,
         (false, false) => Existing::Refuse,
     };
-    Ok(Rules { existing, dry_run: call.has("dry-run") })
+    Rules { existing, dry_run: call.has("dry-run"), skips_counters: call.has("skip-counters") }
 }
 
 /// Reports the progress of a long command, if standard error is a terminal.
@@ -77,20 +78,29 @@ impl Reporter {
     }
 }
 
-/// Prints the result of a transfer to `target`.
+/// The failure of a copy that has finished, but lacks something.
+pub(super) fn incomplete(why: String) -> Failure {
+    Failure::WithCode(INCOMPLETE, Box::new(Failure::Message(why)))
+}
+
+/// Prints the result of a transfer to `target`. Only a live source has `omissions`.
 ///
 /// # Errors
-/// When the transfer has failed.
+/// When the transfer has failed or is incomplete.
 pub(super) fn finish(
     outcome: Result<Transferred, String>,
     target: &str,
-    ephemerals: Option<u64>,
+    omissions: Option<Omissions>,
     rules: Rules,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let Transferred { tally, warnings } = outcome.map_err(Failure::Message)?;
+    let Transferred { tally, low_counters } = outcome.map_err(Failure::Message)?;
+    let ephemerals = omissions.map(|omissions| omissions.ephemerals);
+    let omissions = omissions.unwrap_or_default();
+    let unrestored = low_counters.len();
+    let warnings: Vec<String> = omissions.warning().into_iter().chain(low_counters).collect();
     if rules.dry_run {
-        output.note("dry run: everything can be written; nothing was changed");
+        output.note("dry run: all znodes can be written; nothing was changed");
     } else {
         let mut text = format!("{target}: {} znodes created", tally.created);
         for (count, what) in [
@@ -117,5 +127,13 @@ pub(super) fn finish(
             result["warnings"] = json!(warnings);
         }
         result
-    })
+    })?;
+    omissions.check()?;
+    if unrestored > 0 && !rules.skips_counters {
+        return Err(incomplete(format!(
+            "{unrestored} sequence counters cannot be restored, so new sequential znodes there may repeat earlier numbers, fail, or sort \
+             first; --skip-counters accepts that"
+        )));
+    }
+    Ok(())
 }

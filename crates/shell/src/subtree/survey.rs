@@ -7,6 +7,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use std::hash::BuildHasher;
 
+use super::counters::CounterMap;
 use super::record::{ZnodeKind, ZnodeRecord, entry_bytes, parent};
 use super::walk::SharedAcl;
 
@@ -77,6 +78,17 @@ impl SubtreeCheck {
             // The root of the subtree may exist already.
             None if parent == "/" => Ok(()),
             None => Err(format!("znode {path:?}: its parent {parent:?} must be listed before it")),
+        }
+    }
+
+    /// Checks the recorded counters, after all znodes were added.
+    ///
+    /// # Errors
+    /// When a counter belongs to no znode of the source.
+    pub(super) fn check_counters(&self, counters: &CounterMap) -> Result<(), String> {
+        match counters.keys().find(|path| *path != "/" && !self.seen.contains_key(&self.key(path))) {
+            Some(path) => Err(format!("\"counters\" names the znode {path:?}, which is not listed; remove that counter")),
+            None => Ok(()),
         }
     }
 

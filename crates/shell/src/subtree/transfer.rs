@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use paddock_client::session::{Session, SessionError};
 
-use super::counters::NeededCounters;
+use super::counters::{CounterMap, CounterRaiser};
 use super::record::ZnodeRecord;
 use super::report::Reporter;
 use super::survey::SubtreeCheck;
 use super::target::{BatchError, Destination, Existing, WriteCounts};
+use crate::interrupt;
 
 /// The limits on the number and total size of the znodes in one batch.
 const BATCH_COUNT: usize = 5_000;
@@ -25,11 +26,12 @@ const LISTED_MAX: usize = 10;
 
 /// A source of znodes. It must support being read more than once.
 pub(super) trait ZnodeSource: Send {
-    /// Calls `each` for every znode, parents first, and stops at the first error.
+    /// Calls `each` for every znode, parents first, and stops at the first error. Returns the sequence counters that the
+    /// znodes do not imply.
     ///
     /// # Errors
     /// When `each` fails, or the source is invalid or unreadable.
-    fn read(&mut self, each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>) -> Result<(), String>;
+    fn read(&mut self, each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>) -> Result<CounterMap, String>;
 }
 
 /// The options of a transfer.
@@ -39,13 +41,15 @@ pub(super) struct Rules {
     pub(super) existing: Existing,
     /// Everything is checked and nothing written.
     pub(super) dry_run: bool,
+    /// Whether the transfer succeeds even if a sequence counter cannot be restored.
+    pub(super) skips_counters: bool,
 }
 
 /// The result of a transfer.
-#[derive(Default)]
 pub(super) struct Transferred {
     pub(super) tally: WriteCounts,
-    pub(super) warnings: Vec<String>,
+    /// A warning for each sequence counter that cannot be restored.
+    pub(super) low_counters: Vec<String>,
 }
 
 /// Checks all znodes of the source, then writes them below `path`, a full path.
@@ -60,8 +64,12 @@ pub(super) fn run(
     reporter: &mut Reporter,
 ) -> Result<Transferred, String> {
     let mut survey = SubtreeCheck::default();
+    let mut counters = CounterRaiser::new(path, rules.dry_run);
     let mut bytes = 0;
-    source.read(&mut |record| {
+    let recorded = source.read(&mut |record| {
+        if rules.dry_run {
+            counters.add(&record.path);
+        }
         bytes += record.bytes();
         if survey.count.is_multiple_of(BATCH_COUNT as u64) || bytes >= BATCH_BYTES {
             bytes = 0;
@@ -70,6 +78,7 @@ pub(super) fn run(
         }
         survey.add(&record)
     })?;
+    survey.check_counters(&recorded)?;
     let mut target = Destination::new(session, path, rules.existing).map_err(|error| error.to_string())?;
     if !survey.has_root && !target.exists() {
         return Err(format!("{path} does not exist, and the source has no znode \"/\" to create it from"));
@@ -87,21 +96,23 @@ pub(super) fn run(
     let all = survey.count;
     drop(survey);
     if rules.dry_run {
-        return Ok(Transferred::default());
+        return Ok(Transferred { tally: WriteCounts::default(), low_counters: counters.raise(session, recorded) });
     }
-    let mut counters = NeededCounters::default();
-    let written = in_batches(source, &mut |batch| {
-        check_interrupt(reporter)?;
-        write(&mut target, session, &batch, reporter)?;
-        batch.iter().for_each(|record| counters.add(path, &record.path));
-        reporter.progress(target.done(), Some(all));
-        Ok(())
+    // Finishing the current batch leaves no temporary ACL behind.
+    let written = interrupt::postponed(|| {
+        in_batches(source, &mut |batch| {
+            check_interrupt(reporter)?;
+            write(&mut target, session, &batch, reporter)?;
+            batch.iter().for_each(|record| counters.add(&record.path));
+            reporter.progress(target.done(), Some(all));
+            Ok(())
+        })
     });
-    written.map_err(|why| {
+    let recorded = written.and_then(|recorded| check_interrupt(reporter).map(|()| recorded)).map_err(|why| {
         let bound = if target.has_lost_replies { "at least " } else { "" };
         format!("{why}\n{bound}{} of {all} znodes are written to {path}; run the same command again to resume", target.done())
     })?;
-    Ok(Transferred { tally: target.tally, warnings: counters.raise(session) })
+    Ok(Transferred { tally: target.tally, low_counters: counters.raise(session, recorded) })
 }
 
 /// Writes a batch, and retries after a connection loss.
@@ -150,7 +161,7 @@ fn refuse_differences(
 }
 
 /// Passes the znodes to `handle` in batches, while another thread reads ahead.
-fn in_batches(source: &mut dyn ZnodeSource, handle: &mut dyn FnMut(Vec<ZnodeRecord>) -> Result<(), String>) -> Result<(), String> {
+fn in_batches(source: &mut dyn ZnodeSource, handle: &mut dyn FnMut(Vec<ZnodeRecord>) -> Result<(), String>) -> Result<CounterMap, String> {
     thread::scope(|scope| {
         let (sender, batches) = sync_channel(BATCHES_AHEAD);
         let reader = scope.spawn(move || send_batches(source, &sender));
@@ -161,11 +172,11 @@ fn in_batches(source: &mut dyn ZnodeSource, handle: &mut dyn FnMut(Vec<ZnodeReco
     })
 }
 
-fn send_batches(source: &mut dyn ZnodeSource, sender: &SyncSender<Vec<ZnodeRecord>>) -> Result<(), String> {
+fn send_batches(source: &mut dyn ZnodeSource, sender: &SyncSender<Vec<ZnodeRecord>>) -> Result<CounterMap, String> {
     let mut batch = Vec::new();
     let mut bytes = 0;
     let send = |batch| sender.send(batch).map_err(|_| "stopped".to_owned());
-    source.read(&mut |record| {
+    let counters = source.read(&mut |record| {
         bytes += record.bytes();
         batch.push(record);
         if batch.len() >= BATCH_COUNT || bytes >= BATCH_BYTES {
@@ -174,7 +185,7 @@ fn send_batches(source: &mut dyn ZnodeSource, sender: &SyncSender<Vec<ZnodeRecor
         }
         Ok(())
     })?;
-    send(batch)
+    send(batch).map(|()| counters)
 }
 
 fn check_interrupt(reporter: &Reporter) -> Result<(), String> {

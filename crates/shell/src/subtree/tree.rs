@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::place::RemoteSubtree;
 use super::walk::Extent;
-use crate::command::{Command, Kind, flag, flag_with, required};
+use crate::command::{Command, CommandClass, Kind, flag, flag_with, required};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::options::Call;
@@ -12,7 +12,7 @@ use crate::output::Output;
 
 pub(super) const TREE: Command = Command {
     name: "tree",
-    usage: "[-L levels] [-s] path",
+    class: CommandClass::Ordinary,
     help: "Draw a subtree",
     flags: &[flag_with("L", "levels", Kind::Number, "Maximum depth below the path"), flag("s", "Print the size of each znode's data too")],
     arguments: &[required("path", Kind::RemotePath)],
@@ -25,6 +25,7 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     let root = place.path.clone();
     // Whether the ancestors of a znode, from the first level on, are the last children of their parents.
     let mut last = Vec::new();
+    output.end_with_reader();
     output.list();
     place.walk(context, extent, output, |znode, output| {
         let depth = znode.depth();

@@ -2,7 +2,7 @@
 //!
 //! The walk reads ahead in rounds, to keep many requests in flight even if each znode has few children. A round reads the next znodes and
 //! child lists in walk order, up to a request limit and a size limit, and stores the results on a stack. Znodes that are deleted during the
-//! walk are skipped.
+//! walk are skipped and counted.
 //!
 //! A [`ListWalk`] reads only child lists, with one request per znode.
 
@@ -104,6 +104,8 @@ pub(super) struct Walk {
     last_acl: Option<(Vec<u8>, SharedAcl)>,
     /// Average size of the znodes of the latest round.
     znode_bytes: usize,
+    /// The znodes that a parent had, but that were deleted before they were read. Their descendants are unknown.
+    pub(super) vanished: u64,
 }
 
 /// A walk that returns the child list of every znode.
@@ -194,7 +196,7 @@ impl Walk {
         let base = if root == "/" { String::new() } else { root.to_owned() };
         let stack = vec![Item::Unread { parent, next: 0, end: 1 }];
         let read = if extent.data { ReadOp::Data } else { ReadOp::Exists };
-        Self { base, extent, read, stack, last_acl: None, znode_bytes: AHEAD_BYTES_MAX / 64 }
+        Self { base, extent, read, stack, last_acl: None, znode_bytes: AHEAD_BYTES_MAX / 64, vanished: 0 }
     }
 
     /// The next step; `None` at the end.
@@ -312,11 +314,14 @@ impl Walk {
         let Task { item, path, node, acl, names } = task;
         match item {
             Item::Ready(_) | Item::Listed(_) => self.stack.push(item),
-            Item::Unlisted { .. } => match names {
+            Item::Unlisted { children, .. } => match names {
                 None => self.stack.push(item),
-                Some(Err(ErrorCode::NO_NODE)) => {}
+                Some(Err(ErrorCode::NO_NODE)) => self.vanished += children as u64,
                 Some(Err(code)) => self.stack.push(Item::Ready(WalkStep::Refused { path, code })),
-                Some(Ok(names)) => self.push_children(&Parent::new(&path, names)),
+                Some(Ok(names)) => {
+                    self.vanished += children.saturating_sub(names.len()) as u64;
+                    self.push_children(&Parent::new(&path, names));
+                }
             },
             Item::Unread { .. } if matches!(self.read, ReadOp::Children { .. }) => match names {
                 None => self.stack.push(item),
@@ -333,7 +338,7 @@ impl Walk {
                 match self.znode(&path, is_last, node, acl) {
                     // Retry: the reply was dropped, or the znode changed between reading its data and its ACL.
                     None => self.stack.push(item),
-                    Some(Err(ErrorCode::NO_NODE)) => {}
+                    Some(Err(ErrorCode::NO_NODE)) => self.vanished += 1,
                     Some(Err(code)) => self.stack.push(Item::Ready(WalkStep::Refused { path, code })),
                     Some(Ok(znode)) => {
                         let is_deepest = self.extent.depth.is_some_and(|max| znode.depth() >= max);
@@ -529,7 +534,9 @@ mod tests {
         };
         with_server(answer, |session| {
             let extent = Extent { data: true, acl: true, ..Extent::default() };
-            let found = steps(session, "/", extent);
+            let mut walk = Walk::new("/", extent);
+            let found: Vec<_> = std::iter::from_fn(|| walk.next(session).expect("a server")).collect();
+            assert_eq!(walk.vanished, 2);
             let changed = found.iter().find(|step| matches!(step, WalkStep::Znode(znode) if znode.path == "/changed"));
             assert!(matches!(changed, Some(WalkStep::Znode(znode)) if znode.stat.aversion == 2), "{found:?}");
             assert_eq!(paths(session, "/", extent), ["/", "/changed", "/closed", "/closed NO_AUTH", "/emptied"]);

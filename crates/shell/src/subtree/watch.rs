@@ -22,11 +22,11 @@ use serde_json::{Map, json};
 use super::place::RemoteSubtree;
 use super::read_op::ReadOp;
 use super::walk::{Extent, Walk, WalkStep};
-use crate::command::{Command, Kind, flag, flag_with, required};
+use crate::command::{Command, CommandClass, Kind, flag, flag_with, required};
 use crate::context::Context;
 use crate::failure::{At, Failure};
 use crate::options::Call;
-use crate::output::{Output, printable};
+use crate::output::{Output, json_text, printable};
 
 /// How often the command checks for Ctrl-C.
 const POLL: Duration = Duration::from_millis(200);
@@ -39,7 +39,7 @@ const DELETED: &str = "deleted";
 
 pub(super) const WATCH: Command = Command {
     name: "watch",
-    usage: "[-n count] [--values] path",
+    class: CommandClass::Ordinary,
     help: "Print every change to a subtree until Ctrl-C, including changes made while disconnected",
     flags: &[flag_with("n", "count", Kind::Number, "Stop after this many changes"), flag("values", "Print the new data too")],
     arguments: &[required("path", Kind::RemotePath)],
@@ -92,6 +92,10 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     let left = call.number("n")?.unwrap_or(u64::MAX);
     let place = RemoteSubtree::open(context, call, 0)?;
     let with_values = call.has("values");
+    // The next line of a script relies on the requested number of changes.
+    if context.is_one_shot() || !call.has("n") {
+        output.end_with_reader();
+    }
     let mut follower = Follower { output, place, known: BTreeMap::new(), looks: 0, is_stale: true, is_lost: false, with_values, left };
     while follower.left > 0 {
         if context.interrupted.load(Ordering::Relaxed) {
@@ -162,7 +166,7 @@ impl Follower<'_> {
         let answer = self.place.session.call("watch", OpCode::ADD_WATCH, &request);
         match answer {
             Err(SessionError::Refused { code: ErrorCode::UNIMPLEMENTED, .. }) => {
-                Err(Failure::Message("this server does not support recursive watches, which require ZooKeeper 3.6 or later".to_owned()))
+                Err(Failure::Prevented("this server does not support recursive watches, which require ZooKeeper 3.6 or later".to_owned()))
             }
             answer => answer.map(drop).at(&self.place.name),
         }
@@ -246,7 +250,7 @@ impl Follower<'_> {
             if is_value {
                 add_data(&mut object, data);
             }
-            return self.output.document(format!("{}\n", serde_json::Value::Object(object)).as_bytes());
+            return self.output.document(format!("{}\n", json_text(&object.into())).as_bytes());
         }
         let value = if is_value { format!(" {}", printable(data.unwrap_or(b"null")).replace('\n', "\\n")) } else { String::new() };
         self.output.line(format!("{what} {path}{value}"))

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use paddock_console::characters::is_unsafe;
 
-use crate::command::{self, Argument, Command, Kind};
+use crate::command::{self, Argument, Command, Flag, Kind};
 use crate::context::Context;
 use crate::options::COMMON;
 use crate::words;
@@ -178,8 +178,7 @@ fn command_names() -> Vec<String> {
 }
 
 fn flag_names(command: &Command) -> Vec<String> {
-    let dashes = |name: &str| if name.len() == 1 { "-" } else { "--" };
-    command.flags.iter().chain(COMMON).map(|flag| format!("{}{}", dashes(flag.name), flag.name)).collect()
+    command.flags.iter().chain(COMMON).map(Flag::dashed).collect()
 }
 
 /// Completes the last component of a path. A unique match is a valid path as it stands, and ends the word unless it has children.

@@ -11,7 +11,7 @@ pub(crate) fn hint(line: &str) -> Option<String> {
     let command = command::find(name)?;
     let blank = if line.ends_with(char::is_whitespace) { "" } else { " " };
     if rest.is_empty() {
-        return Some(format!("{blank}{}", command.usage)).filter(|hint| !hint.trim().is_empty());
+        return Some(format!("{blank}{}", command.usage().trim_start())).filter(|hint| !hint.trim().is_empty());
     }
     let mut given = 0;
     let mut open = None;
@@ -25,13 +25,9 @@ pub(crate) fn hint(line: &str) -> Option<String> {
     }
     let names: Vec<String> = match open {
         Some(value) => vec![value.name.to_owned()],
-        None => command.arguments.iter().skip(given).map(shown).collect(),
+        None => command.arguments.iter().skip(given).filter_map(Argument::usage).collect(),
     };
     (!names.is_empty()).then(|| format!("{blank}{}", names.join(" ")))
-}
-
-fn shown(argument: &Argument) -> String {
-    if argument.is_optional { format!("[{}]", argument.name) } else { argument.name.to_owned() }
 }
 
 #[cfg(test)]

@@ -69,14 +69,14 @@ pub(crate) fn run(shell: &mut Shell) -> Result<(), ReadlineError> {
         if editor.add_history_entry(&line)? {
             file.add(&line);
         }
-        let flow = shell.run_line(&line);
+        let flow = shell.run_line(line.as_bytes());
         if shell.context.interrupted.swap(false, Ordering::Relaxed) {
             // Replace the editor, to discard any input that was pasted after the interrupted line.
             let history = std::mem::replace(editor.history_mut(), MemHistory::new());
             drop(editor);
             editor = new_editor(shell, history, &helper, &is_editing)?;
         }
-        if flow == Flow::Quit {
+        if flow != Flow::Continue {
             break;
         }
     }

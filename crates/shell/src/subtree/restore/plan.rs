@@ -11,6 +11,7 @@ use paddock_proto::records::data::{Acl, Stat};
 use super::PastZnode;
 use crate::output::printable;
 use crate::subtree::acl_text;
+use crate::subtree::counters::UnimpliedCounters;
 use crate::subtree::json_writer::JsonWriter;
 use crate::subtree::overwrite::{WriteOrder, is_authenticated};
 use crate::subtree::record::{ZnodeRecord, parent};
@@ -273,6 +274,7 @@ impl Plan {
     pub fn save(&self, path: &Path) -> io::Result<()> {
         let mut file = paddock_console::new_file::NewFile::beside(path, 0o600)?;
         let mut json = JsonWriter::new(BufWriter::new(&mut file), &self.base)?;
+        let mut counters = UnimpliedCounters::default();
         for (path, znode) in self.present.iter().filter(|(_, znode)| !is_ephemeral(znode)) {
             let mut record = ZnodeRecord::of(znode.clone());
             // Use the earlier ACL if it matches, because the server masks password hashes for clients without admin permission.
@@ -280,8 +282,9 @@ impl Plan {
                 record.acl = past.acl.clone();
             }
             json.add(&record)?;
+            counters.add(path, counter_of(&znode.stat));
         }
-        drop(json.finish()?);
+        drop(json.finish(&counters.finish())?);
         file.add(path)
     }
 }

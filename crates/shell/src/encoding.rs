@@ -7,18 +7,28 @@ use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 /// Bytes decoded at a time.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Returns a reader that yields UTF-8 without a byte order mark. UTF-16 without a mark is detected by a zero byte in its first character.
-///
-/// # Errors
-/// When the first bytes cannot be read.
-pub(super) fn utf_8<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
-    let mut head = Vec::new();
-    input.by_ref().take(3).read_to_end(&mut head)?;
-    let (encoding, mark) = Encoding::for_bom(&head).unwrap_or(match head[..] {
+/// The encoding and the length of the byte order mark. UTF-16 without a mark is detected by a zero byte in its first character.
+fn detect(head: &[u8]) -> (&'static Encoding, usize) {
+    Encoding::for_bom(head).unwrap_or(match head {
         [1..=0xff, 0, ..] => (UTF_16LE, 0),
         [0, 1..=0xff, ..] => (UTF_16BE, 0),
         _ => (UTF_8, 0),
-    });
+    })
+}
+
+/// Whether a file with these first bytes is UTF-16.
+pub(crate) fn is_utf_16(head: &[u8]) -> bool {
+    detect(head).0 != UTF_8
+}
+
+/// Returns a reader that yields UTF-8 without a byte order mark.
+///
+/// # Errors
+/// When the first bytes cannot be read.
+pub(crate) fn utf_8<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
+    let mut head = Vec::new();
+    input.by_ref().take(3).read_to_end(&mut head)?;
+    let (encoding, mark) = detect(&head);
     let rest = Cursor::new(head.split_off(mark)).chain(input);
     if encoding == UTF_8 {
         return Ok(Box::new(rest));
