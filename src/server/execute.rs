@@ -213,7 +213,9 @@ impl Effects for Execute<'_> {
         let ensemble = self.ensemble();
         self.post(ensemble);
         match op {
-            LearnerOp::ReadHistory { link, after, is_optional } => ensemble.read_history(self.node.handle(), link, after, is_optional),
+            LearnerOp::ReadHistory { link, after, is_optional, is_paddock } => {
+                ensemble.read_history(self.node.handle(), link, after, is_optional, is_paddock);
+            }
             LearnerOp::TakeSnapshot(link) => self.to_freeze.push(link),
             LearnerOp::StreamSnapshot(link) => {
                 self.node.stats.metrics.counters.snap_count.inc();

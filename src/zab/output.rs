@@ -147,6 +147,8 @@ pub enum RoleChange {
 pub enum CloseReason {
     /// This server no longer leads.
     NotLeading,
+    /// This leader waits for a quorum, so the learner must stop serving.
+    NoQuorum,
     /// The learner violated the protocol.
     Misbehaved,
     /// The learner has a newer configuration than this server.
@@ -168,6 +170,7 @@ impl CloseReason {
     pub(crate) fn describe(self) -> &'static str {
         match self {
             Self::NotLeading => "this server is no longer the leader",
+            Self::NoQuorum => "too few followers are synchronized for a quorum",
             Self::Misbehaved => "the learner violated the protocol",
             Self::LaterConfiguration => "the learner has a newer configuration",
             Self::Ahead => "the learner has newer data",
@@ -230,6 +233,8 @@ pub enum LearnerOp {
         after: Zxid,
         /// Whether the learner could get a snapshot instead. If so, the caller may decline to read a very long log.
         is_optional: bool,
+        /// Whether the learner runs Paddock. A ZooKeeper learner keeps the log in its heap, and can therefore take less of it.
+        is_paddock: bool,
     },
     /// Freeze the applied state for a learner; answer with `Input::SnapshotTaken`, and do not send anything yet.
     TakeSnapshot(LinkId),
@@ -288,6 +293,11 @@ pub enum FailoverEvent {
     },
     /// No quorum has renewed this leader's lease in time.
     LeaseLapsed,
+    /// This leader has begun or ceased to wait for a quorum, which needs a voter that is still receiving its data.
+    AwaitsQuorum {
+        /// Whether the leader now waits, and serves no client.
+        is_waiting: bool,
+    },
     /// This learner suspects that its leader has failed.
     Suspected {
         /// The time since the leader was heard.

@@ -84,6 +84,11 @@ fn zookeeper_3104_a_snapshot_is_followed_by_all_txns_that_it_lacks() {
     assert_eq!(server.told(SECOND), rest);
 }
 
+/// The request to read the log for the second learner, which runs ZooKeeper.
+fn log_read(after: Zxid, is_optional: bool) -> Output {
+    Output::Learner(LearnerOp::ReadHistory { link: SECOND, after, is_optional, is_paddock: false })
+}
+
 /// The leader must keep reading its log until it reaches the in-memory history. ZooKeeper can skip the txns in between.
 #[test]
 fn zookeeper_2418_no_gap_is_left_between_the_log_and_the_memory() {
@@ -91,13 +96,10 @@ fn zookeeper_2418_no_gap_is_left_between_the_log_and_the_memory() {
     server.propose();
     server.introduce(2, SECOND);
     server.promise(SECOND, zxid(1, 5));
-    assert!(server.outputs.contains(&Output::Learner(LearnerOp::ReadHistory { link: SECOND, after: zxid(1, 5), is_optional: true })));
+    assert!(server.outputs.contains(&log_read(zxid(1, 5), true)));
     server.input(Input::HistoryRead(SECOND, slice(&[zxid(1, 6), zxid(1, 7)])));
     assert_eq!(server.told(SECOND)[1..], [proposal(1, 6), commit(1, 6), proposal(1, 7), commit(1, 7)]);
-    assert!(
-        server.outputs.contains(&Output::Learner(LearnerOp::ReadHistory { link: SECOND, after: zxid(1, 7), is_optional: false })),
-        "1:8 is not in memory"
-    );
+    assert!(server.outputs.contains(&log_read(zxid(1, 7), false)), "1:8 is not in memory");
     server.input(Input::HistoryRead(SECOND, slice(&[zxid(1, 8), zxid(1, 9)])));
     assert_eq!(server.told(SECOND), [proposal(1, 8), commit(1, 8), proposal(1, 9), commit(1, 9), newleader(2), proposal(2, 1)]);
 }
@@ -113,11 +115,7 @@ fn zookeeper_2846_u4_txns_after_a_log_gap_are_not_sent() {
         if told.is_empty() {
             assert!(server.outputs.contains(&Output::Learner(LearnerOp::TakeSnapshot(SECOND))), "it has nothing yet: a snapshot helps");
         } else {
-            assert!(server.outputs.contains(&Output::Learner(LearnerOp::ReadHistory {
-                link: SECOND,
-                after: zxid(1, 6),
-                is_optional: false
-            })));
+            assert!(server.outputs.contains(&log_read(zxid(1, 6), false)));
             server.input(Input::HistoryRead(SECOND, slice(&[zxid(1, 8)])));
             assert_eq!(
                 server.outputs,

@@ -5,6 +5,7 @@
 
 mod clients;
 mod connections;
+mod costs;
 mod data_loss;
 mod disk;
 mod harm;
@@ -23,6 +24,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use clients::Clients;
+use costs::Costs;
 use paddock::ids::ServerId;
 use paddock::replica::Input;
 use paddock::zab::{self, ServerState};
@@ -100,6 +102,17 @@ fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 5] {
     finish(&mut world, clients)
 }
 
+/// Like [`run`], but a snapshot takes longer than syncLimit, and most returning servers need one.
+fn run_with_slow_snapshots(seed: u64, variant: Variant, trace: bool) -> [usize; 5] {
+    let mut world = World::new(seed, variant, trace);
+    world.costs = Some(Costs::new(3, world.timing.sync_limit_ms() * 3 / 2));
+    let mut clients = Clients::new(seed, 4);
+    world.at(500, Event::Workload);
+    world.at(1000, Event::Fault);
+    run_to(&mut world, &mut clients, FAULTS_MS, (true, true));
+    finish(&mut world, clients)
+}
+
 /// Like [`run`], but most clients keep abandoning writes, and learners often lag. Other faults are rare.
 fn run_restless(seed: u64, variant: Variant, trace: bool) -> [usize; 5] {
     let mut world = World::new(seed, variant, trace);
@@ -164,6 +177,11 @@ fn client_guarantees_hold_under_faults() {
 #[test]
 fn client_guarantees_hold_when_xids_are_reused() {
     check_seeds_with("xids", Variant { changes: false, has_disk_stores: false, has_harm: false }, run_restless);
+}
+
+#[test]
+fn client_guarantees_hold_with_slow_snapshots() {
+    check_seeds_with("slow_snapshots", Variant { changes: false, has_disk_stores: false, has_harm: false }, run_with_slow_snapshots);
 }
 
 #[test]

@@ -18,6 +18,7 @@ use paddock::zab::{
 };
 
 use crate::connections::{Act, Behind, Connection, Sent, look};
+use crate::costs::Costs;
 use crate::disk::{Disk, Snapshot, Write};
 use crate::random::Random;
 use crate::store::Store;
@@ -73,6 +74,11 @@ pub(crate) enum Event {
     Disk {
         node: usize,
         run: u64,
+    },
+    /// A slow snapshot has crossed its link, unless the link was closed meanwhile.
+    Streamed {
+        node: usize,
+        link: LinkId,
     },
     /// A reply or an event for a client.
     Client {
@@ -272,6 +278,8 @@ pub(crate) struct World {
     pub epoch: Epoch,
     /// Number of connections that survived a leader change.
     pub kept: usize,
+    /// Without costs, a snapshot takes no time, and the log is never too long.
+    pub costs: Option<Costs>,
     latency_max_ms: i64,
     disk_max_ms: i64,
     count: u64,
@@ -338,6 +346,7 @@ impl World {
             close_causes: Vec::new(),
             epoch: Epoch(0),
             kept: 0,
+            costs: None,
             latency_max_ms,
             disk_max_ms,
             count: 0,
@@ -379,6 +388,7 @@ impl World {
                     self.turn(node, vec![Input::Zab(zab::Input::Tick)]);
                 }
                 Event::Disk { node, run } if self.nodes[node].run == run => self.disk_done(node),
+                Event::Streamed { node, link } => self.stream(node, link),
                 Event::LocalHealth => self.measure_health(),
                 Event::Late { node, connection, sent } => self.receive(node, connection, sent),
                 Event::Execute { node, connection } => self.execute(node, connection),
@@ -683,9 +693,10 @@ impl World {
                 (self.nodes[node].received, _) = (None, self.nodes[node].frozen.remove(&link));
                 self.break_link((node, link));
             }
-            Output::Learner(LearnerOp::ReadHistory { link, after, .. }) => {
+            Output::Learner(LearnerOp::ReadHistory { link, after, is_optional, is_paddock }) => {
                 let count = self.random.between(1, 5) as usize;
-                let slice = self.nodes[node].disk.read(after, count);
+                let is_declined = is_optional && self.is_snapshot_cheaper(node, after, is_paddock);
+                let slice = self.nodes[node].disk.read(after, if is_declined { 0 } else { count });
                 self.zab_later(node, zab::Input::HistoryRead(link, slice));
             }
             Output::Learner(LearnerOp::TakeSnapshot(link)) => {
@@ -694,7 +705,7 @@ impl World {
                 self.nodes[node].frozen.insert(link, (zxid, snapshot));
                 self.zab_later(node, zab::Input::SnapshotTaken(link, zxid));
             }
-            Output::Learner(LearnerOp::StreamSnapshot(link)) => self.stream(node, link),
+            Output::Learner(LearnerOp::StreamSnapshot(link)) => self.begin_stream(node, link),
             Output::Role(change) => self.role(node, change),
             Output::Configuration(ConfigurationChange::Proposed(_)) | Output::Configuration(ConfigurationChange::Activated(_)) => {}
             _ => {
@@ -754,8 +765,18 @@ impl World {
 
     fn send(&mut self, from: End, packet: Packet) {
         let Some(to) = self.other(from) else { return };
+        if let (Some(costs), Packet::Proposal { .. } | Packet::Inform { .. }) = (&mut self.costs, &packet) {
+            costs.count_txn(to.0);
+        }
         let is_leader = to.1.0 >= LEADER_LINKS;
         self.arrive(to, if is_leader { zab::Input::LearnerPacket(to.1, packet) } else { zab::Input::LeaderPacket(to.1, packet) });
+    }
+
+    fn begin_stream(&mut self, node: usize, link: LinkId) {
+        let learner = self.other((node, link));
+        let Some((costs, (learner, _))) = self.costs.as_mut().zip(learner) else { return self.stream(node, link) };
+        let at = self.now + costs.count_snapshot(learner);
+        self.at(at, Event::Streamed { node, link });
     }
 
     fn stream(&mut self, node: usize, link: LinkId) {

@@ -2,10 +2,14 @@
 //!
 //! Without these costs, a synchronization ends before the next txn commits, and a retry hides its faults.
 
+#[path = "cost_tests.rs"]
+mod cost_tests;
 #[path = "recovery_tests.rs"]
 mod recovery_tests;
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Write;
 use std::sync::Arc;
 
 use paddock::ids::Zxid;
@@ -18,7 +22,7 @@ use crate::network::Message;
 /// The sender's queue and socket buffer hold the data for this much time on the link.
 const BUFFER_MS: i64 = 100;
 /// The size of each txn's record in the log files that the storage layer is shown.
-const RECORD_BYTES: usize = 63;
+const RECORD_BYTES: u64 = 63;
 
 /// The costs for the one learner whose link is limited. All other links are fast.
 #[derive(Clone, Copy)]
@@ -29,6 +33,17 @@ pub(crate) struct Costs {
     /// The size of a snapshot, as a number of txns.
     pub snapshot_txns: i64,
     pub load_ms: i64,
+    /// The size that the storage layer takes each txn to have, which is at least `RECORD_BYTES`.
+    pub txn_bytes: u64,
+    /// `snapshotSizeFactor`, if it is set.
+    pub size_factor: Option<f64>,
+}
+
+impl Costs {
+    /// Small txns, an instant load, and ZooKeeper's default `snapshotSizeFactor`.
+    pub(crate) const fn new(learner: usize, txn_ms: i64, snapshot_txns: i64) -> Self {
+        Self { learner, txn_ms, snapshot_txns, load_ms: 0, txn_bytes: RECORD_BYTES, size_factor: Some(0.33) }
+    }
 }
 
 #[derive(Default)]
@@ -39,6 +54,8 @@ pub(crate) struct Bandwidth {
     pub is_load_hung: bool,
     /// For each stream, when its queued messages will have left the link.
     idle_at: BTreeMap<usize, i64>,
+    /// What the learner was sent, as a number of txns. A snapshot counts in full, even if it is discarded.
+    sent_txns: i64,
     /// The start times of the snapshots that the learner was sent.
     pub snapshots: Vec<i64>,
     /// The stream of the last snapshot, and the times at which such streams were closed.
@@ -47,6 +64,12 @@ pub(crate) struct Bandwidth {
 }
 
 impl World {
+    /// Gives one server a link over which a snapshot takes more than twice syncLimit. That server needs a snapshot after most faults.
+    pub(crate) fn turn_on_slow_link(&mut self) {
+        self.limits.delivered_count_max = self.limits.delivered_count_max.min(3);
+        self.bandwidth.costs = Some(Costs { size_factor: Some(0.005), ..Costs::new(0, 1, 1200) });
+    }
+
     /// The costs, if the stream leads to the limited learner.
     fn costs_of(&self, stream: usize) -> Option<Costs> {
         self.bandwidth.costs.filter(|costs| costs.learner == self.network.streams[stream].ends[0].node)
@@ -60,6 +83,7 @@ impl World {
                 Message::Snapshot(_) => costs.snapshot_txns,
                 _ => 0,
             };
+            self.bandwidth.sent_txns += txns;
             let idle_at = self.bandwidth.idle_at.entry(stream).or_default();
             *idle_at = self.now.max(*idle_at) + txns * costs.txn_ms;
             sent_at = *idle_at;
@@ -88,13 +112,14 @@ impl World {
         self.answer_when_drained(node, link, Input::SnapshotSent(link));
     }
 
-    pub(super) fn read_history(&mut self, node: usize, link: LinkId, after: Zxid, is_optional: bool) {
+    /// `optional_for_paddock` is `None` if the learner cannot get a snapshot instead, and otherwise says whether it runs Paddock.
+    pub(super) fn read_history(&mut self, node: usize, link: LinkId, after: Zxid, optional_for_paddock: Option<bool>) {
         let count = self.random.between(1, 8) as usize;
-        let is_read = match self.bandwidth.costs {
-            _ if !is_optional => true,
-            Some(costs) => self.is_log_cheaper(node, after, costs),
+        let is_read = match (optional_for_paddock, self.bandwidth.costs) {
+            (None, _) => true,
+            (Some(is_paddock), Some(costs)) => self.is_log_cheaper(node, after, costs, is_paddock),
             // Skip some optional reads, as a server does when the log is too long.
-            None => !after.counter().is_multiple_of(4),
+            (Some(_), None) => !after.counter().is_multiple_of(4),
         };
         let count = if self.bandwidth.costs.is_some() { 4 * count } else { count };
         let slice = self.nodes[node].disk.read_history(after, if is_read { count } else { 0 });
@@ -102,16 +127,25 @@ impl World {
     }
 
     /// Asks the server's real storage code whether it would send the log, which is one long file, instead of a snapshot.
-    fn is_log_cheaper(&self, node: usize, after: Zxid, costs: Costs) -> bool {
+    fn is_log_cheaper(&self, node: usize, after: Zxid, costs: Costs, is_paddock: bool) -> bool {
         let zxids = self.nodes[node].disk.logged();
         let Some(first) = zxids.first() else { return false };
         let mut log = log_header().to_vec();
         zxids.iter().for_each(|zxid| put_record(&mut log, &[&[0; 12][..], &zxid.0.to_be_bytes(), &[7; 30]].concat()));
         let dir = tempfile::tempdir().expect("a directory");
-        std::fs::write(dir.path().join(format!("log.{:x}", first.0)), log).expect("writable");
-        std::fs::write(dir.path().join("snapshot.0"), vec![0; costs.snapshot_txns as usize * RECORD_BYTES]).expect("writable");
-        let settings = HistoryReaderSettings { slice_bytes: 1, size_factor: 0.33 };
-        HistoryReader::new(Arc::new(RealFileSystem), dir.path(), dir.path(), settings).read(after).is_some()
+        // Only the lengths of the files matter, so holes stand for the bulk of the data.
+        let write = |name: &str, start: &[u8], hole_bytes: u64| {
+            let mut file = File::create(dir.path().join(name)).expect("writable");
+            file.write_all(start).expect("writable");
+            file.set_len(start.len() as u64 + hole_bytes).expect("writable");
+        };
+        let missing_txns = zxids.iter().filter(|zxid| **zxid > after).count() as u64;
+        let snapshot_bytes = costs.snapshot_txns as u64 * costs.txn_bytes;
+        write(&format!("log.{:x}", first.0), &log, missing_txns * (costs.txn_bytes - RECORD_BYTES));
+        write("snapshot.0", &[], snapshot_bytes);
+        let settings = HistoryReaderSettings { slice_bytes: 1, size_factor: costs.size_factor };
+        let mut reader = HistoryReader::new(Arc::new(RealFileSystem), dir.path(), dir.path(), settings);
+        reader.read_if_cheaper(after, snapshot_bytes, is_paddock).is_some_and(|slice| !slice.txns.is_empty())
     }
 
     /// A master does not wait for a slow link when it disconnects a learner, or steps down in the middle of a snapshot.

@@ -7,7 +7,7 @@ mod transfer;
 
 use paddock::zab::{FailoverEvent, FailoverOp, Input, Message, ServerState, Timing};
 
-use super::{Event, World};
+use super::{Event, Node, World};
 use crate::{faults, members};
 
 /// The fast failover state of one simulated server.
@@ -21,6 +21,13 @@ pub(crate) struct Failover {
     /// When the last signal to each server arrives. Signals arrive in order, as over TCP, except for late signals, which simulate an older
     /// connection.
     pub(super) arrivals: std::collections::BTreeMap<usize, i64>,
+}
+
+impl Node {
+    /// Whether the server serves, and has a lease if it needs one.
+    pub(super) fn answers_reads(&self, now: i64) -> bool {
+        self.serving.is_some() && self.failover.lease_until_ms.is_none_or(|until_ms| self.local(now) <= until_ms)
+    }
 }
 
 impl World {
@@ -39,10 +46,12 @@ impl World {
     }
 
     pub(super) fn failover(&mut self, node: usize, op: FailoverOp) {
-        use FailoverEvent::{LeadMoves, TransferRefused};
+        use FailoverEvent::{AwaitsQuorum, LeadMoves, TransferRefused};
         use Message::{Agree, PreVote};
-        let is_other_work = matches!(op, FailoverOp::Event(TransferRefused(_) | LeadMoves { .. }) | FailoverOp::Redial { .. })
-            || matches!(op, FailoverOp::Signal { signal, .. } if !matches!(signal.message, PreVote { .. } | Agree { .. }));
+        let is_other_work =
+            matches!(op, FailoverOp::Event(TransferRefused(_) | LeadMoves { .. } | AwaitsQuorum { .. }) | FailoverOp::Redial { .. })
+                || matches!(op, FailoverOp::Lease { until_ms: i64::MIN | i64::MAX })
+                || matches!(op, FailoverOp::Signal { signal, .. } if !matches!(signal.message, PreVote { .. } | Agree { .. }));
         assert!(is_other_work || self.timing_of(node).leader_timeout_ms > 0, "fast failover is off: {op:?}");
         match op {
             FailoverOp::Signal { to, signal } => {
@@ -118,7 +127,7 @@ impl Scene {
             let voters = [3, 5][seed as usize % 2];
             world.events.clear();
             world.first = members::first(voters, 1);
-            world.nodes = (1..=voters as i64 + 1).map(|id| super::Node::new(paddock::ids::ServerId(id), false, 1000)).collect();
+            world.nodes = (1..=voters as i64 + 1).map(|id| Node::new(paddock::ids::ServerId(id), false, 1000)).collect();
             world.network = super::Network::new(voters + 1, 1, 0);
             (world.timing, world.losses, world.has_observer_masters) = (Timing::new(2000, 10, 5), None, false);
             world.turn_on_failover(400);
@@ -152,8 +161,7 @@ impl Scene {
     }
 
     fn answers_reads(&self) -> bool {
-        let node = &self.world.nodes[self.leader];
-        self.world.is_leading(self.leader) && node.failover.lease_until_ms.is_none_or(|until_ms| node.local(self.world.now) <= until_ms)
+        self.world.is_leading(self.leader) && self.world.nodes[self.leader].answers_reads(self.world.now)
     }
 
     fn expect_new_leader_within(&mut self, ms: i64) {

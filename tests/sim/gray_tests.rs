@@ -498,7 +498,7 @@ impl Scene {
         self.pass(20_000);
         self.world.crash(observer, true);
         self.world.nodes[observer].disk = crate::disk::Disk::default();
-        self.world.bandwidth.costs = Some(Costs { learner: observer, txn_ms: 1, snapshot_txns: 100_000, load_ms: 0 });
+        self.world.bandwidth.costs = Some(Costs::new(observer, 1, 100_000));
         self.world.restart(observer);
         self.pass(2000);
         assert_eq!(self.world.bandwidth.snapshots.len(), 1);

@@ -9,8 +9,9 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{
-    Configuration, DiskOp, DurableState, HistoryLimits, Input, Introduction, LearnerOp, LinkId, Membership, NetworkOp, Notification,
-    Output, Packet, QuorumVerifier, RoleChange, ServerState, SessionPacketKind, Settings, SyncId, Timing, Vote, Zab, answer_ping, follows,
+    Configuration, DiskOp, DurableState, FailoverEvent, FailoverOp, HistoryLimits, Input, Introduction, LearnerOp, LinkId, Membership,
+    NetworkOp, Notification, Output, Packet, QuorumVerifier, RoleChange, ServerState, SessionPacketKind, Settings, SyncId, Timing, Vote,
+    Zab, answer_ping, follows,
 };
 
 use crate::disk::{Disk, Write};
@@ -192,6 +193,8 @@ impl Leader {
                 Output::Role(RoleChange::Serving { epoch, .. }) => (self.is_serving, self.known.epoch) = (true, epoch),
                 Output::Role(RoleChange::Looking { .. }) => self.is_serving = false,
                 Output::Network(NetworkOp::Notify { .. }) | Output::FromLearner(..) | Output::SyncConfirmed(_) | Output::Role(_) => {}
+                // The leader waits for a learner's transfer.
+                Output::Failover(FailoverOp::Lease { .. } | FailoverOp::Event(FailoverEvent::AwaitsQuorum { .. })) => {}
                 other => panic!("this server leads, or looks: {other:?}"),
             }
         }

@@ -49,6 +49,17 @@ fn run_with_syncs(seed: u64, trace: bool) -> (u64, usize, usize) {
     strike_and_recover(world)
 }
 
+/// Like `run_with_syncs`, with slow snapshots for one server.
+fn run_with_slow_link(seed: u64, trace: bool) -> (u64, usize, usize) {
+    let mut world = World::new(seed, seed % 11 < 3, trace);
+    world.syncs.are_forwarded = true;
+    if seed % 17 < 8 {
+        world.turn_on_failover(100);
+    }
+    world.turn_on_slow_link();
+    strike_and_recover(world)
+}
+
 /// Like `run`, with frequent corruption of disks and trees.
 fn run_with_harm(seed: u64, trace: bool) -> (u64, usize, usize) {
     let mut world = World::new(seed, seed % 13 < 2, trace);
@@ -178,6 +189,11 @@ fn invariants_hold_with_fast_failover() {
 #[test]
 fn invariants_hold_with_pipelined_syncs() {
     check_seed_count(60, run_with_syncs);
+}
+
+#[test]
+fn invariants_hold_with_a_slow_link() {
+    check_seed_count(60, run_with_slow_link);
 }
 
 #[test]

@@ -10,12 +10,16 @@ use crate::members;
 use crate::network::Network;
 
 /// The member that fails. It has the lowest id, and starts last.
-const MEMBER: usize = 0;
+pub(super) const MEMBER: usize = 0;
 /// The ensemble commits about 50 txns per second, and the link carries 250. A snapshot takes 2.4 s, and initLimit is 1 s.
-const COSTS: Costs = Costs { learner: MEMBER, txn_ms: 4, snapshot_txns: 600, load_ms: 0 };
+pub(super) const COSTS: Costs = Costs::new(MEMBER, 4, 600);
 
 /// Runs a scenario on several busy ensembles. Some of their members behave like ZooKeeper if `has_java` is set.
-fn play(voters: usize, observers: usize, has_java: bool, scenario: impl Fn(&mut World)) {
+pub(super) fn play(voters: usize, observers: usize, has_java: bool, scenario: impl Fn(&mut World)) {
+    play_with(voters, observers, has_java, Timing::new(100, 10, 5), scenario);
+}
+
+pub(super) fn play_with(voters: usize, observers: usize, has_java: bool, timing: Timing, scenario: impl Fn(&mut World)) {
     let seeds = 0..crate::environment("SIM_SEEDS").map_or(4, |seeds| seeds / 100);
     for seed in crate::environment("SIM_SEED").map_or(seeds.collect(), |seed| vec![seed]) {
         println!("seed {seed}");
@@ -25,7 +29,7 @@ fn play(voters: usize, observers: usize, has_java: bool, scenario: impl Fn(&mut 
         world.first = members::first(voters, observers);
         world.network = Network::new(count, 2, 0);
         world.nodes = (0..count).map(|node| Node::new(ServerId(node as i64 + 1), has_java && (seed >> node) & 1 == 1, 1000)).collect();
-        world.timing = Timing::new(100, 10, 5);
+        world.timing = timing;
         world.limits = HistoryLimits { delivered_count_max: 10, delivered_bytes_max: 400 };
         world.reads_disk = true;
         world.forces_snapshot = false;
@@ -42,11 +46,11 @@ fn play(voters: usize, observers: usize, has_java: bool, scenario: impl Fn(&mut 
 }
 
 impl World {
-    fn run_for(&mut self, ms: i64) {
+    pub(super) fn run_for(&mut self, ms: i64) {
         self.run_until(self.now + ms);
     }
 
-    fn expect_serving(&mut self, nodes: &[usize], ms: i64) {
+    pub(super) fn expect_serving(&mut self, nodes: &[usize], ms: i64) {
         let deadline = self.now + ms;
         while !nodes.iter().all(|&node| self.nodes[node].serving.is_some()) {
             let snapshots = self.bandwidth.snapshots.len();
@@ -55,23 +59,23 @@ impl World {
         }
     }
 
-    fn the_leader(&self) -> usize {
+    pub(super) fn the_leader(&self) -> usize {
         (0..self.nodes.len()).find(|&node| self.is_leading(node)).expect("one leads")
     }
 
-    fn stop_for(&mut self, node: usize, ms: i64) {
+    pub(super) fn stop_for(&mut self, node: usize, ms: i64) {
         self.crash(node, true);
         self.run_for(ms);
     }
 
-    fn wipe(&mut self, node: usize) {
+    pub(super) fn wipe(&mut self, node: usize) {
         self.stop_for(node, 100);
         self.nodes[node].disk = Disk::default();
         self.nodes[node].disk.was_lost = true;
     }
 
     /// Starts `node`, which must serve within `ms` and keep serving, after exactly this many snapshots since the scenario began.
-    fn expect_recovery(&mut self, node: usize, snapshots: usize, ms: i64) {
+    pub(super) fn expect_recovery(&mut self, node: usize, snapshots: usize, ms: i64) {
         self.restart(node);
         self.expect_serving(&[node], ms);
         let epoch = self.nodes[node].serving;

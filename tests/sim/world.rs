@@ -462,7 +462,7 @@ impl World {
         // The margin allows for simulated clocks that run up to 5 % slow.
         let bound_ms = (self.timing.sync_limit_ms() + self.timing.tick_ms) * 11 / 10;
         for node in self.nodes.iter().filter(|node| node.stopped_until.is_none()) {
-            if let Some((ServerState::Leading, epoch)) = node.serving.filter(|_| node.has_clients) {
+            if let Some((ServerState::Leading, epoch)) = node.serving.filter(|_| node.has_clients && node.answers_reads(self.now)) {
                 self.checkers.leads(epoch, self.now, bound_ms);
             }
         }
@@ -554,7 +554,9 @@ impl World {
                 }
                 self.nodes[node].received = None;
             }
-            Output::Learner(LearnerOp::ReadHistory { link, after, is_optional }) => self.read_history(node, link, after, is_optional),
+            Output::Learner(LearnerOp::ReadHistory { link, after, is_optional, is_paddock }) => {
+                self.read_history(node, link, after, is_optional.then_some(is_paddock));
+            }
             Output::Learner(LearnerOp::TakeSnapshot(link)) => self.answer_later(node, Input::SnapshotTaken(link, Zxid::ZERO)),
             Output::Learner(LearnerOp::StreamSnapshot(link)) => self.stream_snapshot(node, link),
             Output::Configuration(ConfigurationChange::Activated(committed)) => {

@@ -422,9 +422,8 @@ pub struct EnsembleSettings {
     /// `commitLogCount`, default and minimum 500: the number of committed txns kept in memory for learners.
     #[default(COMMIT_LOG_COUNT_MIN)]
     pub commit_log_count: u32,
-    /// `snapshotSizeFactor`, default 0.33: a learner is synchronized from the log files only if it lacks less than this fraction of a
-    /// snapshot's size. A negative value (`None`) means never.
-    #[default(Some(0.33))]
+    /// `snapshotSizeFactor`: a learner is synchronized from the log files only if it lacks at most this fraction of a snapshot's size. A
+    /// negative value means never. The default (`None`) depends on whether the learner runs ZooKeeper.
     pub snapshot_size_factor: Option<f64>,
     /// `forceSnapshotSync`, default false: learners always get a snapshot.
     pub forces_snapshot: bool,

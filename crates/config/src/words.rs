@@ -45,7 +45,6 @@ pub(super) fn leader_serves(value: &str) -> Remarked<bool> {
 
 pub(super) fn snapshot_size_factor(value: &str) -> Result<Option<f64>, Fault> {
     match value.parse::<f64>() {
-        Ok(factor) if factor < 0.0 => Ok(None),
         Ok(factor) if factor <= 1.0 => Ok(Some(factor)),
         _ => Err(Fault::Keep(Reason::NotOneOf { expected: "a number up to 1; negative is off" })),
     }

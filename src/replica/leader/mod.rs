@@ -104,6 +104,8 @@ pub(super) struct Leading {
     encoder: TxnEncoder,
     /// Some writes may exceed the memory limit by a fixed reserve. This is the tree size at which the reserve starts, as last told to Zab.
     published_base: Option<Footprint>,
+    /// The value of `Zab::resumed_ms` from which the session timeouts have been restarted.
+    resumed_ms: Option<i64>,
 }
 
 impl Leading {
@@ -121,6 +123,7 @@ impl Leading {
             revoked: BTreeMap::new(),
             encoder: TxnEncoder::default(),
             published_base: None,
+            resumed_ms: None,
         }
     }
 
@@ -456,8 +459,18 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
         }
     }
 
+    /// Gives every session a full timeout after this leader has waited for a quorum, as a new leader would.
+    fn restart_timeouts(&mut self) {
+        let resumed_ms = self.common.zab.resumed_ms();
+        if let Some(resumed_ms) = resumed_ms.filter(|_| resumed_ms != self.leading.resumed_ms) {
+            self.leading.resumed_ms = Some(resumed_ms);
+            self.common.sessions.cells().for_each(|cell| cell.touch(resumed_ms));
+        }
+    }
+
     /// Starts closing the expired global sessions. Only the leader may expire them.
     pub(super) fn expire_sessions(&mut self) {
+        self.restart_timeouts();
         self.touch_awaiting_quorum();
         self.expire_revoked();
         for cell in self.common.sessions.expired(self.step.now.monotonic_ms) {

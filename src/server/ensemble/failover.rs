@@ -29,6 +29,14 @@ impl Ensemble {
                 counters.paddock_leader_lease_lapses.inc();
                 tracing::info!("the leader lease has expired: reads wait until a quorum answers");
             }
+            FailoverEvent::AwaitsQuorum { is_waiting } => {
+                self.status.lock().awaits_quorum = is_waiting;
+                if is_waiting {
+                    tracing::warn!("too few followers are synchronized for a quorum: no client is served until more have their data");
+                } else {
+                    tracing::info!("a quorum is synchronized again: serving clients");
+                }
+            }
             FailoverEvent::Suspected { silence_ms, is_host_gone } => {
                 counters.paddock_leader_suspicions.inc();
                 tracing::warn!(silence_ms, is_host_gone, "the leader is not responding: asking the other voters to confirm");

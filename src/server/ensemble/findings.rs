@@ -75,6 +75,10 @@ pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, config
     peers.loopback_problem(&members).into_iter().for_each(|text| add(Code::LoopbackAddress, own, text));
     if status.serving.is_some() {
         peers.forget_join_failure();
+        if status.awaits_quorum {
+            let (code, text) = why_not_serving(&status, &members, peers, &synchronizing);
+            add(code, own, text);
+        }
     } else {
         waiting::view(node, config_argument).into_iter().for_each(|waiting| add(Code::NotVoting, own, waiting.text));
         let conflict = node.view_replica(|replica| {

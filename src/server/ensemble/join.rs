@@ -39,7 +39,7 @@ pub(crate) fn zab_settings(settings: &Config, seed: u64, succeeded: Option<Confi
         is_standalone: false,
         timing: timing(settings),
         history: kept_history(settings),
-        reads_disk: ensemble.snapshot_size_factor.is_some(),
+        reads_disk: ensemble.snapshot_size_factor.is_none_or(|factor| factor >= 0.0),
         forces_snapshot: ensemble.forces_snapshot,
         has_observer_masters: settings.peers.observer_master_port.is_some(),
         seed,
@@ -159,9 +159,7 @@ pub(crate) fn recovered(
 
 /// Creates the reader that fetches txns from the log for a learner's DIFF synchronization.
 pub(crate) fn history_reader(fs: &Arc<dyn FileSystem>, directories: &Directories, settings: &Config) -> HistoryReader {
-    // If `snapshotSizeFactor` is disabled, the value is irrelevant: Zab then reads the log only for learners that cannot use a snapshot.
-    let size_factor = settings.ensemble.snapshot_size_factor.unwrap_or_default();
-    let reading = HistoryReaderSettings { slice_bytes: HISTORY_SLICE_BYTES, size_factor };
+    let reading = HistoryReaderSettings { slice_bytes: HISTORY_SLICE_BYTES, size_factor: settings.ensemble.snapshot_size_factor };
     HistoryReader::new(Arc::clone(fs), directories.snap_dir(), directories.log_dir(), reading)
 }
 

@@ -165,7 +165,7 @@ impl Ensemble {
     }
 
     /// Reads the txns after `after` for a learner's DIFF in the background, once its send queue has space, and passes them to Zab.
-    pub(crate) fn read_history(&self, node: Arc<Node>, link: LinkId, after: Zxid, is_optional: bool) {
+    pub(crate) fn read_history(&self, node: Arc<Node>, link: LinkId, after: Zxid, is_optional: bool, is_paddock: bool) {
         let Some(peers) = self.peers.get() else { return };
         let peers = Arc::clone(peers);
         let history = Arc::clone(&self.history);
@@ -178,7 +178,7 @@ impl Ensemble {
                     return history.lock().read_rest(after);
                 }
                 let snapshot_bytes = shared.tree.read().snapshot_bytes();
-                history.lock().read_if_cheaper(after, snapshot_bytes)
+                history.lock().read_if_cheaper(after, snapshot_bytes, is_paddock)
             });
             let slice = read.await.ok().flatten();
             node.submit(vec![Input::Zab(zab::Input::HistoryRead(link, slice))]);

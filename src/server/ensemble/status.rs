@@ -25,6 +25,8 @@ pub(crate) struct MemberStatus {
     /// Duration of the last election, ms.
     pub(crate) election_ms: Option<i64>,
     pub(crate) is_read_only: bool,
+    /// This leader serves no client until a voter that its quorum needs is synchronized.
+    pub(crate) awaits_quorum: bool,
     /// Why the last election began.
     pub(super) reason: Option<Reason>,
 }

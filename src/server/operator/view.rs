@@ -154,7 +154,7 @@ impl ServerView for NodeView {
     fn is_serving(&self) -> bool {
         let Some(ensemble) = self.node.ensemble.as_ref() else { return true };
         let status = ensemble.status();
-        status.serves() && (self.settings().ensemble.leader_serves || status.serving != Some(ServerState::Leading))
+        status.serves() && !status.awaits_quorum && (self.settings().ensemble.leader_serves || status.serving != Some(ServerState::Leading))
     }
 
     fn mode(&self) -> Mode {

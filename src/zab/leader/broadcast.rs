@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::quorum_wait::WaitStage;
 use super::{Leader, LeaderPhase};
 use crate::ids::{ServerId, Zxid};
 use crate::zab::core::Core;
@@ -117,6 +118,11 @@ impl Leader {
     fn ping_where(&mut self, is_wanted: fn(&LearnerHandler) -> bool, outputs: &mut Vec<Output>) {
         if self.now_ms > self.lease.until_ms {
             self.lease.owes_ping = true;
+            // A learner that does not serve yet has no sessions, and must not time out while this leader waits for a transfer.
+            let is_joining = |handler: &&LearnerHandler| handler.takes_pings() && handler.stage != Stage::Synced;
+            for handler in self.learners.values().filter(is_joining).filter(|_| self.wait.stage != WaitStage::None) {
+                handler.send(Packet::Session(handler.ping(self.last_proposed)), outputs);
+            }
             return;
         }
         for handler in self.learners.values_mut().filter(|handler| handler.takes_pings() && is_wanted(handler)) {

@@ -72,6 +72,7 @@ impl Leader {
             self.close(older, CloseReason::Replaced, outputs);
         }
         self.acks.forget(sid);
+        self.wait.looking.remove(&sid);
         let handler = self.learners.get_mut(&link).expect("the link of the packet");
         handler.introduce(&info, sid, is_observer);
         core.note_kind(sid, info.is_paddock);
@@ -159,9 +160,7 @@ impl Leader {
         core.extend_lineage(self.epoch);
         core.record_membership(self.epoch, core.membership.committed().clone(), outputs);
         core.store_current_epoch(self.epoch, core.history.last(), true, outputs);
-        let promised: Vec<LinkId> =
-            self.learners.values().filter(|handler| handler.stage == Stage::Promised).map(|handler| handler.link).collect();
-        for link in promised {
+        for link in self.links_at(Stage::Promised) {
             self.synchronize(link, core, outputs);
         }
         Ok(())

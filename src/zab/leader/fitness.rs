@@ -38,6 +38,8 @@ impl Leader {
         }
         // Watch commit progress too: followers that keep reconnecting preserve the quorum even if no proposal reaches them.
         let is_open = self.phase == LeaderPhase::Broadcasting && core.committed < self.last_proposed && self.last_proposed.counter() > 0;
+        // A leader that waits for a transfer expects no commits.
+        let is_open = is_open && !self.is_suspended();
         self.stalled = is_open.then(|| self.stalled.filter(|(zxid, _)| *zxid == core.committed).unwrap_or((core.committed, now_ms)));
         let stall_ms = failures.threshold_ms(2 * core.timing.stall_limit_ms());
         if self.stalled.is_some_and(|(_, since_ms)| now_ms - since_ms >= stall_ms) && core.is_replaceable(now_ms) {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use smart_default::SmartDefault;
 
+use super::quorum_wait::WaitStage;
 use super::{Leader, LeaderPhase};
 use crate::ids::{Epoch, ServerId};
 use crate::zab::core::Core;
@@ -180,8 +181,10 @@ impl Leader {
     /// Sets the lease to the time until which a quorum has promised not to vote for a new leader. When fast failover is turned off, the
     /// lease becomes unlimited only after a quorum has acknowledged the switch.
     pub(in crate::zab) fn count_grants(&mut self, core: &Core, outputs: &mut Vec<Output>) {
+        self.begin_wait_if_needed(core, outputs);
+        let is_suspended = self.is_suspended();
         let lease = &mut self.lease;
-        if !lease.is_on && lease.until_ms == UNLIMITED {
+        if !lease.is_on && lease.until_ms == UNLIMITED && self.wait.stage == WaitStage::None {
             return;
         }
         if lease.until_ms != NO_LEASE && lease.until_ms < self.now_ms && !std::mem::replace(&mut lease.has_lapsed, true) {
@@ -194,13 +197,14 @@ impl Leader {
         let followers = self.learners.values().filter(|handler| handler.is_in_sync());
         let mut grants: BTreeMap<ServerId, i64> = followers.filter_map(|handler| Some((handler.sid?, grant(handler)?))).collect();
         grants.insert(core.own, UNLIMITED);
-        lease.set(core.membership.reached_by_quorum(&grants).unwrap_or(NO_LEASE), outputs);
+        lease.set(core.membership.reached_by_quorum(&grants).filter(|_| !is_suspended).unwrap_or(NO_LEASE), outputs);
         if self.now_ms <= lease.until_ms {
             lease.has_lapsed = false;
             if std::mem::take(&mut lease.owes_ping) {
                 lease.reports_due_ms = self.now_ms + core.timing.ping_interval_ms();
                 self.ping(outputs);
             }
+            self.end_wait(outputs);
         }
     }
 

@@ -7,6 +7,7 @@
 //! ```
 //! Each of the first four states may take initLimit ticks, but ADOPTING continues while the voters that the leader needs make progress. A
 //! leader that loses its quorum of learners steps down at once, because it can commit nothing and its learners have started an election.
+//! The exception is a leader that is sending a voter its data (`quorum_wait.rs`).
 
 mod acks;
 mod broadcast;
@@ -17,6 +18,7 @@ mod fitness;
 pub(super) mod lease;
 mod limits;
 pub(super) mod link_check;
+mod quorum_wait;
 mod reconfiguration;
 pub(super) mod restore_point;
 mod rollback;
@@ -43,6 +45,7 @@ use crate::zab::wire::payloads::{MoveCause, TreeDigest};
 use acks::Acks;
 use epoch_count::{Discovery, HistorySummary};
 use lease::Lease;
+use quorum_wait::QuorumWait;
 use sync_confirmation::Confirmations;
 use transfer::Transfer;
 
@@ -105,6 +108,7 @@ pub(super) struct Leader {
     stalled: Option<(Zxid, i64)>,
     ping_at_ms: i64,
     pub(super) lease: Lease,
+    pub(super) wait: QuorumWait,
     /// The reconfigurations that this leader committed, each with its designated leader.
     pub(super) activated: Vec<(Zxid, ServerId)>,
     /// Set when a reconfiguration requires this leader to step down.
@@ -207,6 +211,7 @@ impl Leader {
     /// Steps down early if so many voters have switched to a better candidate that no quorum can connect. A leader that its predecessor
     /// named without an election also steps down if too many voters missed that transfer and started an election.
     pub(super) fn notified(&mut self, from: ServerId, notification: &Notification, core: &Core, now_ms: i64) -> Result<(), Reason> {
+        self.note_looking(from, notification);
         if notification.state == ServerState::Looking {
             self.candidates.insert(from, notification.vote.peer_epoch);
         }
@@ -249,8 +254,7 @@ impl Leader {
         let leader = core.own;
         let epoch = self.epoch;
         outputs.push(Output::Role(RoleChange::Serving { state, leader, epoch, mode: None, took_ms }));
-        let acked: Vec<LinkId> =
-            self.learners.values().filter(|handler| handler.stage == Stage::Acked).map(|handler| handler.link).collect();
+        let acked = self.links_at(Stage::Acked);
         self.begin_with_last_seen(core, outputs);
         for link in acked {
             self.up_to_date(link, core, outputs);
@@ -370,11 +374,7 @@ impl Leader {
         self.ping_at_ms = self.now_ms + core.timing.ping_interval_ms();
         self.review_learners(core, outputs);
         self.lost_learner(core, outputs)?;
-        self.note_followed(core);
-        if self.phase == LeaderPhase::Broadcasting && self.now_ms - self.followed_ms.max(self.phase_began_ms) > core.timing.sync_limit_ms()
-        {
-            return Err(Reason::QuorumLost);
-        }
+        self.check_followed(core, outputs)?;
         self.forget_absent_tree_limits(core);
         self.refresh_volume_limits(core);
         self.ping(outputs);
@@ -436,7 +436,7 @@ impl Leader {
     }
 
     fn lost_learner(&mut self, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        if self.had_quorum && !self.has_quorum(core) {
+        if self.had_quorum && !self.has_quorum(core) && !self.keeps_transfer(core) {
             return Err(Reason::QuorumLost);
         }
         self.resume_waiting(core, outputs);
@@ -491,16 +491,16 @@ impl Leader {
         if zxid == self.epoch.zxid() {
             if handler.stage == Stage::Syncing {
                 handler.adopted(self.now_ms);
-                if self.phase == LeaderPhase::Broadcasting {
-                    self.up_to_date(link, core, outputs);
-                } else {
+                if self.phase != LeaderPhase::Broadcasting {
                     self.conclude_synchronization(core, outputs);
+                } else if !self.is_suspended() {
+                    self.up_to_date(link, core, outputs);
                 }
             } else if handler.stage == Stage::Synced {
                 // This second ACK of the epoch's zxid is the reply to UPTODATE.
                 handler.followed_ms = handler.followed_ms.max(handler.serves_since_ms);
             }
-            return;
+            return self.review_wait(core, outputs);
         }
         if zxid.epoch() < self.epoch {
             // Some ZooKeeper releases acknowledge each txn of a DIFF. Those ACKs say nothing about the proposals of this epoch.

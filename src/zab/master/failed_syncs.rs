@@ -103,6 +103,11 @@ pub(super) struct Pace {
 }
 
 impl Pace {
+    /// Whether any txns were sent from the log.
+    pub(super) fn has_begun(&self) -> bool {
+        self.began.is_some()
+    }
+
     /// Records that `bytes` of txns were sent. `committed_bytes` is a running total. Returns false if the learner cannot catch up.
     pub(super) fn note_sent(&mut self, bytes: u64, committed_bytes: u64, timing: &Timing, now_ms: i64) -> bool {
         let (began_ms, committed_before) = *self.began.get_or_insert((now_ms, committed_bytes));

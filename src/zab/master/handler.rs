@@ -191,6 +191,11 @@ impl LearnerHandler {
         matches!(self.stage, Stage::Reading { .. } | Stage::Freezing | Stage::Streaming { .. } | Stage::Loading { .. } | Stage::Syncing)
     }
 
+    /// Whether the synchronization needs a snapshot or the log on disk, so that repeating it would be expensive.
+    pub(in crate::zab) fn has_long_transfer(&self) -> bool {
+        self.is_synchronizing() && (self.stage != Stage::Syncing || self.snapshot.is_some() || self.pace.has_begun())
+    }
+
     /// The zxid after which this learner may still need the log on disk.
     pub(in crate::zab) fn needed_zxid(&self) -> Option<Zxid> {
         if let Stage::Reading { at, .. } | Stage::Streaming { at } | Stage::Loading { at } = self.stage { Some(at) } else { None }

@@ -233,7 +233,7 @@ pub(super) trait LearnerMaster {
             Some(common) => self.tell_common(link, common, core.history.fingerprint(common), outputs),
             None if peer < Zxid::ZERO && compared > Zxid::ZERO && core.reads_disk => {
                 self.stage(link, Stage::Reading { at: compared, has_begun: false });
-                return outputs.push(Output::Learner(LearnerOp::ReadHistory { link, after: compared, is_optional: true }));
+                return outputs.push(Output::Learner(LearnerOp::ReadHistory { link, after: compared, is_optional: true, is_paddock }));
             }
             None => {}
         }
@@ -260,7 +260,7 @@ pub(super) trait LearnerMaster {
             }
             Plan::DiffFromDisk { after } => {
                 self.stage(link, Stage::Reading { at: after, has_begun: false });
-                outputs.push(Output::Learner(LearnerOp::ReadHistory { link, after, is_optional }));
+                outputs.push(Output::Learner(LearnerOp::ReadHistory { link, after, is_optional, is_paddock }));
             }
             Plan::Snap if peer == UNINITIALIZED => self.reseed(link, core, outputs),
             Plan::Snap => self.snapshot(link, core, outputs),
@@ -393,7 +393,7 @@ pub(super) trait LearnerMaster {
             feed(handler, at, epoch, now_ms, core, outputs);
         } else {
             handler.stage = Stage::Reading { at, has_begun: true };
-            outputs.push(Output::Learner(LearnerOp::ReadHistory { link, after: at, is_optional: false }));
+            outputs.push(Output::Learner(LearnerOp::ReadHistory { link, after: at, is_optional: false, is_paddock: handler.is_paddock }));
         }
     }
 

@@ -82,6 +82,11 @@ impl Zab {
         matches!(&self.role, ZabRole::Leading(leader) if now_ms > leader.lease.until_ms || now_ms < leader.lease.reports_due_ms)
     }
 
+    /// When this leader last resumed serving after it had waited for a voter's synchronization.
+    pub(crate) fn resumed_ms(&self) -> Option<i64> {
+        if let ZabRole::Leading(leader) = &self.role { leader.wait.ended_ms } else { None }
+    }
+
     /// Whether the local tree is a valid state of the ensemble. False while it is being replaced, or may be incomplete or wrong.
     #[must_use]
     pub(crate) fn has_state(&self) -> bool {

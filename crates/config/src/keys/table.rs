@@ -275,8 +275,8 @@ pub(super) const TABLE: &[Section] = sections! {
         /// The number of transactions cached for synchronizing followers, at least 500.
         "commitLogCount": Is("500"), Restart, ensemble.commit_log_count = |v| decode_u32(v, 0).map(|count| count.max(500));
         /// A follower synchronizes from the log files if it lacks less than this fraction of a snapshot's size; -1 means never.
-        /// Above 64 MiB, it may lack twice that size, up to 2 GiB.
-        "snapshotSizeFactor": Is("0.33"), Restart, ensemble.snapshot_size_factor = words::snapshot_size_factor;
+        "snapshotSizeFactor": Unset("1, or 0.33 for a ZooKeeper follower"), Restart,
+            ensemble.snapshot_size_factor = words::snapshot_size_factor;
         /// Always synchronizes followers by snapshot.
         "forceSnapshotSync": Is("false"), Restart, ensemble.forces_snapshot = property_bool;
         /// The number of concurrent snapshot synchronizations at which further observers are rejected.
