@@ -370,7 +370,12 @@ years: build build-disk-store ## servers, agents and archivers through MONTHS (1
 
 .PHONY: production
 production: build build-disk-store ## PRODUCTION_SEEDS (100) random deployments under random events, six at a time; as root, 35 minutes
-	PRODUCTION_SEEDS=$(PRODUCTION_SEEDS) $(if $(RELEASED),RELEASED=$(RELEASED)) compat-tests/pytest compat-tests/production --long -m long -n 6
+	PRODUCTION_SEEDS=$(PRODUCTION_SEEDS) $(if $(RELEASED),RELEASED=$(RELEASED)) \
+		compat-tests/pytest compat-tests/production/test_production.py --long -m long -n 6
+
+.PHONY: costs
+costs: build build-disk-store ## bytes, outages and idle CPU time on fixed seeds, compared with the last release; as root, 15 minutes
+	RELEASED="$(or $(RELEASED),$$($(BUILD_RELEASED)))" compat-tests/pytest compat-tests/production/test_costs.py --long -n 3 -rP
 
 .PHONY: memory-long
 memory-long: build build-disk-store ## memory-exhausting loads, alone and combined, in cgroups of MEMORY_MIB (192), with both stores

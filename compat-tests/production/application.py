@@ -259,7 +259,8 @@ class Application:
         # The versions that the restored backup must have.
         self.backed_up = {}
         self.overwriter = Overwriter(self)
-        self.clients = [self.overwriter, Queue(self), Contender(self), Contender(self), Watcher(self)]
+        self.writers = [self.overwriter, Queue(self)]
+        self.clients = [*self.writers, Contender(self), Contender(self), Watcher(self)]
         self.visitors = Visitors(self)
 
     def install(self, client):

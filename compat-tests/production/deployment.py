@@ -1,5 +1,6 @@
 """The hosts of a seed, each with its own network namespace, volume and rate-limited link, and the programs that run on them."""
 import os
+import pathlib
 import re
 import shutil
 import subprocess
@@ -12,6 +13,8 @@ from testkit.clocks import Clocks
 from testkit.machines.network import ROUTER, SUBNET, Host, Network, sh
 from testkit.profile_clients import WireClient
 from testkit.testbed import SERVICE, USER, Credentials
+
+from .costs import Meter, Writes
 
 TICK_MS = 500
 SESSION_SECONDS = 20
@@ -44,6 +47,12 @@ def resize(volume, size):
     sh(f"mount -o remount,size={size} '{volume}'")
 
 
+class CountingClient(WireClient):
+    def submit(self, code, body=b""):
+        self._server.writes.count(code, body)
+        return super().submit(code, body)
+
+
 class Member(Server):
     def __init__(self, deployment, sid):
         shape = deployment.shape
@@ -59,7 +68,7 @@ class Member(Server):
         super().__init__("paddock", self.machine.folder, deployment.settings(), deployment.credentials.properties, clean=False)
         self.settings |= {"clientPortAddress": None, "dataLogDir": self.log_dir if shape.has_log_volume else None}
         self.host = self.machine.ip
-        self.program = deployment.program
+        self.program = pathlib.Path(os.environ.get("PRODUCTION_SERVER") or deployment.program)
         self.keeps_config = True
         self.prefix = [*self.machine.prefix, *(f"{name}={value}" for name, value in deployment.clocks.variables(sid).items())]
         self.volumes = sorted({self.data_dir, self.log_dir})
@@ -70,6 +79,10 @@ class Member(Server):
         # Whether a supervisor would restart the process.
         self.is_enabled = False
         self.was_corrupted = False
+        # The result of the last measurement.
+        self.is_follower = False
+        self.writes = deployment.writes
+        self.meter = Meter(self, deployment.writes)
         self.snapshots_sent = 0
         self._counted = 0
         self._lock = threading.RLock()
@@ -82,7 +95,7 @@ class Member(Server):
         return f"{self.name}:2888:3888:{'participant' if self.is_voter else 'observer'};2181"
 
     def connect(self, seconds, timeout_ms=SESSION_SECONDS * 1000, **options):
-        return WireClient(self, timeout_ms, seconds, self.host, **options)
+        return CountingClient(self, timeout_ms, seconds, self.host, **options)
 
     def mode(self):
         try:
@@ -97,7 +110,8 @@ class Member(Server):
             try:
                 values = mntr(self, POLL_SECONDS)
             except OSError:
-                return {}
+                values = {}
+            self.is_follower = values.get("server_state") == "follower"
             if "snap_count" in values:
                 count = int(values["snap_count"])
                 self.snapshots_sent += count - self._counted if count >= self._counted else count
@@ -107,6 +121,7 @@ class Member(Server):
     def power_on(self):
         with self._lock:
             self._counted = 0
+            self.meter.note_start()
             self.launch()
             self.is_enabled = True
 
@@ -114,7 +129,9 @@ class Member(Server):
         with self._lock:
             self.measure()
             self.is_enabled = False
-            return self.kill() if kill else self.stop()
+            status = self.kill() if kill else self.stop()
+            self.meter.note_stop()
+            return status
 
     def supervise(self):
         """Restarts a process that has exited by itself, as the systemd unit does. Returns its exit status, or None."""
@@ -164,6 +181,7 @@ class Deployment:
         self.shared = folder / "shared"
         self.shared.mkdir()
         sh(f"mount -t tmpfs tmpfs '{self.shared}'")
+        self.writes = Writes()
         self.members = [Member(self, sid) for sid in range(1, shape.voters + shape.observers + 1)]
         for member in self.members:
             member.settings |= {f"server.{other.sid}": other.line for other in self.members if shape.voters > 1}

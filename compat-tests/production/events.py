@@ -23,7 +23,7 @@ from testkit.profile_clients import tls_context
 from testkit.testbed import JAVA_CIPHERS
 
 from . import promises
-from .application import CONNECTION_ERRORS, QUOTA_EXCEEDED, REPLY_SECONDS, ask, noise
+from .application import COLD_VALUE_BYTES, CONNECTION_ERRORS, QUOTA_EXCEEDED, REPLY_SECONDS, ask, noise
 from .deployment import NAMES, ROLE, resize
 
 # A seed may begin with one of these events. Its servers then start with the earlier program.
@@ -36,6 +36,9 @@ BRIEF_SECONDS = 1.5
 AMPLE_BYTES = 128 << 20
 # The longest pause of a member that lacks space.
 SPACE_RETRY_SECONDS = 30
+# A long absence misses this many times the tree's size, which is far from both a snapshot's cost and twice that.
+ABSENCE_TREES = 1.8
+CLEANUP_BYTES = 2 << 20
 
 
 @dataclasses.dataclass(frozen=True)
@@ -61,6 +64,18 @@ def kind(**properties):
 
 def is_ensemble(shape):
     return shape.voters > 1
+
+
+def is_never_drawn(shape):
+    """The event needs the deployment of a seed in `plan.WRITTEN`."""
+    return False
+
+
+def declare_missed_txns(world, member):
+    """Without autopurge and corruption, the leader's log has everything that a follower misses, unless another event intervenes."""
+    has_whole_log = not world.deployment.shape.has_autopurge and not any(other.was_corrupted for other in world.members)
+    if has_whole_log and member.is_follower and not world.is_overlapping:
+        world.effects.needs_only_log.add(member)
 
 
 def hold(world, seconds):
@@ -90,6 +105,7 @@ def crash(world, event, member):
         has_quorum = world.is_quorum_without([other for other in world.members if not other.is_enabled])
         return not has_quorum or world.application.overwriter.progress_at > time.monotonic() - 1
 
+    declare_missed_txns(world, member)
     with world.disturbing(member):
         with world.cause(member):
             member.power_off(kill=True)
@@ -97,6 +113,33 @@ def crash(world, event, member):
         if event.variant % 2 and not world.effects.has_destroyed_disk:
             world.wait(is_dispensable, f"a write without {member}")
         member.power_on()
+
+
+@kind(applies=is_never_drawn, has_member=True)
+def long_absence(world, event, member):
+    declare_missed_txns(world, member)
+    goal = member.meter.missed + ABSENCE_TREES * world.tree_bytes
+    with world.disturbing(member), world.cause(member):
+        member.power_off(kill=True)
+        world.wait(lambda: member.meter.missed > goal or world.violations, "the writes that the member misses")
+        member.power_on()
+
+
+@kind(applies=is_never_drawn, has_member=True)
+def crash_during_transfer(world, event, member):
+    """A follower's host stays down from the middle of a wiped member's snapshot, which the quorum therefore needs."""
+    other = next(other for other in world.members if other is not member and other.mode() == "follower")
+    with world.disturbing(member):
+        member.power_off(kill=True)
+        member.wipe()
+        goal = member.meter.received + world.tree_bytes // 4
+        member.power_on()
+        world.wait(lambda: member.meter.received > goal, f"the start of a snapshot for {member}")
+        with world.disturbing(other):
+            other.power_off(kill=True)
+            stopped = time.monotonic() + 1
+            world.wait(lambda: world.application.overwriter.progress_at > stopped or world.violations, f"a write without {other}")
+            other.power_on()
 
 
 @kind(overlaps=False)
@@ -305,6 +348,32 @@ def foreign_file(world, event, member):
 @kind(applies=is_ensemble, overlaps=False)
 def foreign_files_everywhere(world, event, _):
     fill(world, event, world.members)
+
+
+@kind(applies=is_never_drawn, has_member=True)
+def slow_cleanup(world, event, member):
+    """The volume has three snapshots, and little more space than a fourth takes. The operator follows the advice to delete znodes."""
+    def full_snapshots():
+        return [path for path in member.data_dir.glob("version-2/snapshot.*") if path.stat().st_size > world.tree_bytes]
+
+    def delete_slowly(client):
+        while world.effects.deleted_bytes < CLEANUP_BYTES:
+            # The start may add a fourth snapshot. Once that is purged, the other program takes its space too.
+            occupy(member.data_dir, world.tree_bytes * 7 // 5)
+            world.effects.deleted_bytes += COLD_VALUE_BYTES
+            client.delete(world.application.cold.pop())
+            time.sleep(1)
+
+    world.effects.may_lose_history.add(member)
+    world.wait(lambda: len(full_snapshots()) >= 3, "three snapshots of the whole tree", seconds=120)
+    with world.disturbing(member):
+        stop(world, member)
+        member.config_path.write_text(re.sub(r"(?m)^snapCount=.*\n", "", member.config_path.read_text()))
+        world.succeed(member.machine, "purge", "--config", member.config_path, "-n", 3)
+        member.power_on()
+    with world.cause():
+        world.session(delete_slowly)
+        (member.data_dir / promises.FOREIGN_FILE).unlink()
 
 
 @kind(applies=lambda shape: shape.profile.transport != "plaintext")

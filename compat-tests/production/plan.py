@@ -72,6 +72,22 @@ class Plan:
         return "\n".join([f"seed {self.seed}", f"  {self.shape}", *steps])
 
 
+def write_plan(seed, name, **shape):
+    plain = Shape(
+        profile_name=profiles.DEFAULT, voters=3, observers=0, has_observer_master=False, has_autopurge=False, has_log_volume=False,
+        snap_count=None, init_seconds=10, tree_bytes=12 * MIB, tree_limit_bytes=None, volume_bytes=ROOMY_BYTES, link_bytes=MIB, load=0.05,
+    )
+    return Plan(seed, dataclasses.replace(plain, **shape), [{0: Event(name, "follower", delay=0, seconds=8, variant=0)}])
+
+
+# These seeds are written instead of drawn, because their costs show only at certain sizes and moments.
+WRITTEN = {plan.seed: plan for plan in (
+    write_plan(11, "long_absence", tree_bytes=66 * MIB, link_bytes=16 * MIB, load=0.15),
+    write_plan(12, "crash_during_transfer"),
+    write_plan(13, "slow_cleanup", voters=1, has_autopurge=True, has_log_volume=True, snap_count=5000, tree_bytes=30 * MIB),
+)}
+
+
 def draw_shape(dice, origin):
     name = dice.choice(list(profiles.PROFILES))
     voters = dice.choice((1, 2, 3, 3, 3, 3, 4, 5))
@@ -111,6 +127,8 @@ def can_overlap(first, second):
 
 
 def draw(seed):
+    if seed in WRITTEN:
+        return WRITTEN[seed]
     dice = random.Random(seed)
     origin = dice.choice(ORIGINS) if dice.random() < 0.2 else None
     shape = draw_shape(dice, origin)

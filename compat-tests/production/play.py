@@ -1,5 +1,6 @@
 """Plays one seed: `python -m production.play FOLDER SEED NUMBERS`. The process needs its own namespaces, which end with it."""
 import concurrent.futures
+import json
 import os
 import pathlib
 import sys
@@ -11,7 +12,7 @@ from testkit import servers
 from testkit.profile_clients import install_sasl
 from testkit.stalls import StallMeter
 
-from . import events, plan, promises
+from . import costs, events, plan, promises
 from .world import Abandoned, Effects, World
 
 PASSED, FAILED, NOT_JUDGED = 0, 1, 75
@@ -19,6 +20,8 @@ PASSED, FAILED, NOT_JUDGED = 0, 1, 75
 STALL_SECONDS = 1
 # No promise binds ZooKeeper, and several JVMs that start beside other seeds compete for the CPU.
 JAVA_START_SECONDS = 240
+# One line for each step.
+COSTS_FILE = "costs.jsonl"
 
 
 def choose_members(world, step):
@@ -38,6 +41,22 @@ def play_event(world, event, member):
     events.EVENTS[event.name].play(world, event, member)
 
 
+def expect_low_costs(world, before, event_count):
+    steps = {member: member.meter.totals() - before[member] for member in world.members}
+    for member, step in steps.items():
+        costs.expect_cheap_synchronization(world, member, step, event_count)
+        costs.expect_cheap_snapshots(world, member, step, event_count)
+    record = {
+        "logged": steps[world.members[0]].logged,
+        "received": sum(steps[member].received for member in world.effects.may_synchronize),
+        "snapshot_bytes": sum(step.snapshot_bytes for step in steps.values()),
+        "outage_seconds": round(world.outages.longest_seconds, 1),
+    }
+    world.note(f"costs: {record}")
+    with open(world.deployment.folder / COSTS_FILE, "a") as file:
+        print(json.dumps(record), file=file)
+
+
 def play_step(world, step, deletions):
     deployment = world.deployment
     promises.forget_shortened_history(world, deletions)
@@ -45,6 +64,8 @@ def play_step(world, step, deletions):
     world.effects.may_lack_space |= promises.crowded_members(world)
     world.is_overlapping = len(step) > 1
     snapshots = promises.snapshots_sent(world)
+    totals = {member: member.meter.totals() for member in world.members}
+    world.outages.longest_seconds = 0
     deletions.append(promises.Deletion(world, f"deleted-{len(deletions)}"))
     members = choose_members(world, step)
     pool = concurrent.futures.ThreadPoolExecutor()
@@ -58,6 +79,7 @@ def play_step(world, step, deletions):
         deployment.archiver.start()
     promises.expect_acknowledged_writes(world)
     promises.expect_no_repeated_work(world, promises.snapshots_sent(world) - snapshots, len(step))
+    expect_low_costs(world, totals, len(step))
     # Reading the log is the most expensive check. A loss on another member shows at the end.
     promises.expect_history(world, deletions, {world.members[len(deletions) % len(world.members)], *filter(None, members)})
     promises.expect_archiver(world)

@@ -10,6 +10,7 @@ from testkit import archiver, hooks, monitoring, zk
 
 from .application import CONNECTION_ERRORS, REPLY_SECONDS, ask, noise, read_body
 from .deployment import ARCHIVE_INTERVAL, ROLE
+from .world import RECOVERY_SECONDS
 
 # syncLimit, and a client's wait for two silent servers.
 FAILOVER_SECONDS = 4 + 2 * REPLY_SECONDS + 2
@@ -27,7 +28,7 @@ QUARANTINES = ("version-2.damaged*", "version-2.replaced*", "damaged-store*", "r
 
 
 def monitor(world):
-    """Runs in a thread: restarts and reports servers that exit, counts snapshots, and notices pauses of the application."""
+    """Runs in a thread: restarts and reports servers that exit, samples the costs, and notices pauses of the application."""
     while True:
         time.sleep(1)
         effects = world.effects
@@ -36,9 +37,11 @@ def monitor(world):
                 world.violate(f"{member} exited with status {status}", is_timed=False)
             if member not in world.causes and member.kind == "paddock":
                 member.measure()
+            member.meter.sample()
             if world.deployment.shape.has_autopurge and any(own_share(volume) > HISTORY_SHARE for volume in member.volumes):
                 effects.may_lose_history.add(member)
         effects.may_lack_space |= crowded_members(world)
+        world.outages.check(RECOVERY_SECONDS)
         for client in world.application.clients:
             if time.monotonic() - client.progress_at > FAILOVER_SECONDS and effects is world.effects:
                 world.expect_outage(f"the {client.name} paused for more than {FAILOVER_SECONDS} s")

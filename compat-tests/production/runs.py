@@ -16,7 +16,7 @@ ATTEMPTS = 3
 
 def prepare(plan):
     """Installs what the plan needs, because its namespace has no network. Returns the variables for its process."""
-    stage.need("cc", "ip", "nsenter", "openssl", "setpriv", "tc", "unshare")
+    stage.need("cc", "ip", "nsenter", "openssl", "setpriv", "ss", "tc", "unshare")
     if os.geteuid() != 0:
         raise stage.Missing("the namespaces require root")
     stage.disk_store_binary()
@@ -28,9 +28,13 @@ def prepare(plan):
     return {"RELEASED": str(released.program())} if "upgrade" in names else {}
 
 
-def run(plan, folder):
-    """Returns the exit status of `play` and its output. Only a measured stall of the machine repeats the plan."""
+def run(plan, folder, server=None):
+    """Returns the exit status of `play` and its output. Only a measured stall of the machine repeats the plan.
+
+    `server` replaces the binary under test on the members, but not for the commands.
+    """
     variables = os.environ | prepare(plan) | {"PYTHONPATH": f"{stage.TESTS / 'lib'}:{stage.TESTS}"}
+    variables |= {"PRODUCTION_SERVER": str(server)} if server else {}
     variables.pop("TEST_OUTER_NETWORK", None)
     command = [*PREFIX, sys.executable, "-m", "production.play", folder, str(plan.seed), ",".join(map(str, plan.numbers))]
     for _ in range(ATTEMPTS):

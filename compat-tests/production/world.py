@@ -8,6 +8,7 @@ import time
 from testkit import sync, zk
 
 from .application import CONNECTION_ERRORS, Application
+from .costs import Outages
 from .deployment import Deployment
 
 # The part of the recovery bound that does not depend on the data: detection, an election, a restart and pauses between attempts.
@@ -35,6 +36,10 @@ class Effects:
     retry_seconds: int = 0
     # What a leak has added to the tree.
     leaked_bytes: int = 0
+    # What the operator has deleted of the initial tree.
+    deleted_bytes: int = 0
+    # The members that have only missed txns which every log still has.
+    needs_only_log: set = dataclasses.field(default_factory=set)
     # The members that may need a snapshot, that may exit, and that may lose their history.
     may_synchronize: set = dataclasses.field(default_factory=set)
     may_exit: set = dataclasses.field(default_factory=set)
@@ -57,6 +62,7 @@ class World:
         self.causes = []
         self.calm_since = self.began
         self.is_overlapping = False
+        self.outages = Outages(self)
         self._lock = threading.Lock()
 
     def note(self, text):
@@ -84,11 +90,18 @@ class World:
         return 2 * sum(member.is_voter and member not in members for member in self.members) > self.deployment.shape.voters
 
     @property
+    def tree_bytes(self):
+        return self.deployment.shape.tree_bytes + self.effects.leaked_bytes
+
+    @property
+    def transfer_seconds(self):
+        shape = self.deployment.shape
+        return self.tree_bytes / (shape.link_bytes * (1 - 2 * shape.load))
+
+    @property
     def bound_seconds(self):
         """The time for a recovery: the tree may cross a link twice, because a leader may have to synchronize before its followers."""
-        shape = self.deployment.shape
-        transfer = (shape.tree_bytes + self.effects.leaked_bytes) / (shape.link_bytes * (1 - 2 * shape.load))
-        return RECOVERY_SECONDS + self.effects.retry_seconds + 2 * transfer
+        return RECOVERY_SECONDS + self.effects.retry_seconds + 2 * self.transfer_seconds
 
     def wait(self, question, what, seconds=None):
         """Returns the first true answer. It must come within the bound, which counts from the removal of the last cause."""
