@@ -182,6 +182,8 @@ impl Database {
         let mut command = Command::new(program);
         command.args(self.settings.defaults_file.as_ref().map(|file| format!("--defaults-file={}", file.display())));
         command.args(["--host=localhost", "--protocol=socket", "--socket"]).arg(&self.settings.socket).stdin(Stdio::null());
+        // Since 11.4, MariaDB generates a certificate at startup, which is not yet valid after the clock was set back.
+        command.args(self.is_mariadb().then_some("--skip-ssl-verify-server-cert"));
         command
     }
 
