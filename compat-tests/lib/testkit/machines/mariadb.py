@@ -31,7 +31,7 @@ SHOP = f"""CREATE DATABASE shop; CREATE TABLE shop.numbers (n BIGINT PRIMARY KEY
 
 def connect(host, port=3306, seconds=1):
     return pymysql.connect(host=host, port=port, user="shop", autocommit=True, connect_timeout=min(seconds, 5), read_timeout=seconds,
-                           write_timeout=seconds)
+                           write_timeout=seconds, ssl_disabled=True)
 
 
 class Database(Host):
@@ -134,8 +134,11 @@ class Database(Host):
         self.server.wait()
 
     def sql(self, statements, code=0):
-        options = ["--no-defaults", "--socket=/run/mysqld/mysqld.sock", "--default-character-set=utf8mb4", "--quick", "-NBe"]
-        return self.run(self.recipe, *options, statements, code=code).strip()
+        options = ["--no-defaults", "--socket=/run/mysqld/mysqld.sock", "--default-character-set=utf8mb4", "--quick"]
+        if self.recipe == "mariadb":
+            # The certificate that a newer server generates is not yet valid after the clock was set back.
+            options.append("--skip-ssl")
+        return self.run(self.recipe, *options, "-NBe", statements, code=code).strip()
 
     def load(self, statements):
         """Writes as root, also to a server that is read-only."""
