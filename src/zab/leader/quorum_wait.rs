@@ -2,7 +2,7 @@
 //! (docs/protocol/quorum.md §6.6). Stepping down would only restart that transfer.
 //!
 //! ```text
-//!  NONE ─ the synchronized voters are no quorum ─► HOLDING ─ no quorum has followed for syncLimit ─► SUSPENDED
+//!  NONE ─ the synchronized voters are no quorum ─► STALLED ─ no quorum has followed for syncLimit ─► SUSPENDED
 //!    ▲                                              │   ▲                                                │
 //!    └──────────── the lease is valid again ────────┘   └────────────── a quorum follows ────────────────┘
 //! ```
@@ -26,7 +26,7 @@ pub(super) enum WaitStage {
     #[default]
     None,
     /// The leader needs a lease even if fast failover is off.
-    Holding,
+    Stalled,
     /// Without the transfer, the leader would have stepped down. No learner serves, and no grant counts.
     Suspended,
 }
@@ -93,7 +93,7 @@ impl Leader {
     pub(super) fn begin_wait_if_needed(&mut self, core: &Core, outputs: &mut Vec<Output>) {
         if self.wait.stage == WaitStage::None && self.has_transfer(core) && !self.is_quorum_with(LearnerHandler::is_in_sync, core) {
             report(true, outputs);
-            self.wait.stage = WaitStage::Holding;
+            self.wait.stage = WaitStage::Stalled;
         }
     }
 
@@ -145,7 +145,7 @@ impl Leader {
             }
             self.note_followed(core);
             if self.is_suspended() && self.now_ms <= self.unfollowed_at_ms(core) {
-                self.wait.stage = WaitStage::Holding;
+                self.wait.stage = WaitStage::Stalled;
             }
         }
         // A leader that a reconfiguration has dismissed has released its lease for good.
