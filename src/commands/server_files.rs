@@ -69,7 +69,10 @@ impl ServerFiles {
             Err(error @ StorageError::LogBeforeRestore { .. }) => return Some(error.to_string()),
             _ => {}
         }
-        if let Err(StorageError::Misplaced { path }) = check_misplaced_files(fs, &options) {
+        // For a mistyped log directory, `require_log_dir` has the better message.
+        if options.log_dir.exists()
+            && let Err(StorageError::Misplaced { path }) = check_misplaced_files(fs, &options)
+        {
             return Some(format!(
                 "{} cannot be the dataLogDir of {}, because {} would be in the wrong directory. Check that the directories belong to one \
                  server and are not swapped",

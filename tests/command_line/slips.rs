@@ -51,9 +51,9 @@ const LINES: [(&str, &str); 27] = [
     ("snapshot convert", "SNAPSHOT --to gz"),
     ("repair", "BACKUP"),
 ];
-/// The commands that run until a signal, which is their normal end, and whether they print anything before it.
+/// The commands that run until a signal, which is their normal end, and whether an output error ends them too.
 const SERVICES: [(&str, bool); 6] =
-    [("server", false), ("agent", false), ("archive", false), ("dev", true), ("watch", true), ("elect", true)];
+    [("server", false), ("agent", false), ("archive", false), ("dev", true), ("watch", true), ("elect", false)];
 
 /// A server with some history, and a port that accepts connections but never answers.
 struct Scene {

@@ -173,7 +173,10 @@ impl Queue {
         let mut last = Value::Null;
         let mut announce = |line: Value| {
             if is_election && line != last {
-                let _ = print(json_escaped(&line.to_string(), false) + "\n");
+                // A full disk must not end the leadership.
+                if let Err((_, why)) = print(json_escaped(&line.to_string(), false) + "\n") {
+                    warn(&why);
+                }
                 last = line;
             }
         };
