@@ -12,6 +12,7 @@ use clap::{Arg, ArgMatches, Command, CommandFactory, Parser};
 use super::archive::is_url;
 use super::{ProgramCommand, locate};
 use crate::console::characters::escaped;
+use paddock_properties::flags::client_properties;
 
 /// The commands and IDs of the path arguments that also take a URL.
 const TAKES_URL: [(&str, &str); 6] = [
@@ -24,6 +25,16 @@ const TAKES_URL: [(&str, &str); 6] = [
 ];
 /// The IDs of the options whose value may be empty. Any other empty value is most likely an unset shell variable.
 const MAY_BE_EMPTY: [&str; 4] = ["value", "tls_password", "tls_ca_password", "sasl_password"];
+/// The IDs of the options that only qualify another option, each with the IDs of the options that it can qualify.
+pub const QUALIFIERS: [(&str, &[&str]); 7] = [
+    ("tls_key", &["tls_cert"]),
+    ("tls_password", &["tls_cert"]),
+    ("tls_password_file", &["tls_cert"]),
+    ("tls_ca_password", &["tls_ca"]),
+    ("tls_ca_password_file", &["tls_ca"]),
+    ("sasl_section", &["sasl_jaas"]),
+    ("sasl_service", &["sasl_jaas", "sasl_user", "sasl_keytab", "sasl_kerberos"]),
+];
 
 /// A drop-in replacement for Apache ZooKeeper: the server, a shell, and tools for operators.
 #[derive(Parser)]
@@ -53,7 +64,9 @@ pub fn parse(program: &mut Command, words: &[OsString]) -> Result<ArgMatches, cl
         matches = inner;
         names.push(name);
         let name = names.join(" ");
-        let slip = command.get_arguments().find_map(|argument| slip(&name, argument, matches));
+        let slip = command.get_arguments().find_map(|argument| {
+            slip(&name, argument, matches).or_else(|| lone_qualifier(argument, matches)).or_else(|| repeated_global(argument, words))
+        });
         if let Some(slip) = slip {
             return Err(command.error(ErrorKind::ValueValidation, slip));
         }
@@ -82,4 +95,30 @@ fn slip(name: &str, argument: &Arg, matches: &ArgMatches) -> Option<String> {
     let is_connection_option = argument.get_env().is_some() || id == "session_timeout";
     (name == "restore" && is_typed && is_connection_option && !matches.contains_id("path"))
         .then(|| format!("'{argument}' needs --path, because only a subtree is restored into running servers"))
+}
+
+/// Rejects a TLS or SASL option that has no effect, because the command would connect without the encryption or identity that was meant.
+/// A variable is exempt, because it is often exported for all commands.
+fn lone_qualifier(argument: &Arg, matches: &ArgMatches) -> Option<String> {
+    let (id, qualified) = QUALIFIERS.iter().find(|(id, _)| argument.get_id() == id)?;
+    let source = |id: &str| matches.try_contains_id(id).ok().and_then(|_| matches.value_source(id));
+    let is_given = |id: &&str| source(id).is_some_and(|source| source != ValueSource::DefaultValue);
+    if source(id) != Some(ValueSource::CommandLine) || qualified.iter().chain(&["client_configuration", "config"]).any(is_given) {
+        return None;
+    }
+    // Like those files, JVM flags can name the key store or the JAAS file.
+    let is_inherited = client_properties().keys().any(|key| key.starts_with("zookeeper.ssl.") || key == paddock_sasl::JAAS_KEY);
+    let options: Vec<String> = qualified.iter().map(|id| format!("--{}", id.replace('_', "-"))).collect();
+    (!is_inherited).then(|| format!("'{argument}' has no effect without {}", options.join(" or ")))
+}
+
+/// clap accepts a global option both before and after the subcommand, and drops the first value.
+fn repeated_global(argument: &Arg, words: &[OsString]) -> Option<String> {
+    let long = argument.get_long().filter(|_| argument.is_global_set() && argument.get_action().takes_values())?;
+    let is_option = |word: &str| match word.strip_prefix("--") {
+        Some(rest) => rest.split('=').next() == Some(long),
+        None => word.strip_prefix('-').zip(argument.get_short()).is_some_and(|(rest, short)| rest.starts_with(short)),
+    };
+    let count = words.iter().take_while(|word| *word != "--").filter(|word| is_option(&word.to_string_lossy())).count();
+    (count > 1).then(|| format!("the argument '{argument}' cannot be used multiple times"))
 }

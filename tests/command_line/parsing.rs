@@ -66,7 +66,10 @@ impl Parser {
     /// Finds a short valid line that has `argument`.
     pub(crate) fn line_with<'a>(&mut self, runnable: &'a Runnable, argument: &'a Arg) -> Line<'a> {
         let others = || std::iter::once(None).chain(runnable.arguments().map(Some));
-        let mut lines = others().flat_map(|one| others().map(move |two| runnable.line([Some(argument), one, two].into_iter().flatten())));
+        let qualifier = command_line::QUALIFIERS.iter().find(|(id, _)| argument.get_id() == id);
+        let qualified = qualifier.and_then(|(_, ids)| runnable.arguments().find(|other| other.get_id() == ids[0]));
+        let line = move |one, two| runnable.line([Some(argument), qualified, one, two].into_iter().flatten());
+        let mut lines = others().flat_map(|one| others().map(move |two| line(one, two)));
         let found = lines.find(|line| self.accepts(&runnable.words(line)));
         found.unwrap_or_else(|| panic!("no line of `{}` can have {argument}", runnable.name))
     }
@@ -192,6 +195,13 @@ fn connection_options_and_urls_are_rejected_where_they_would_have_no_effect() {
         ("backup --config zoo.cfg ./s3:", true),
         ("backup --config zoo.cfg zk1:2181/09:30", true),
         ("server 2181 s3://bucket", false),
+        ("cli --tls-password a ls /", false),
+        ("cli --tls-password a --tls-cert a.p12 ls /", true),
+        ("cli --tls-password a --client-configuration a.properties ls /", true),
+        ("watch /a --sasl-service zk/_HOST", false),
+        ("watch /a --sasl-service zk/_HOST --sasl-kerberos", true),
+        ("agent -c a.toml status --config=b.toml", false),
+        ("agent -c a.toml status", true),
     ] {
         assert_eq!(parser.accepts(&line.split(' ').map(str::to_owned).collect::<Vec<_>>()), is_valid, "{line}");
     }

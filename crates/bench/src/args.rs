@@ -24,6 +24,9 @@ const KEYS_MAX: u64 = 1_000_000_000;
 /// Maximum length of a run: a week.
 const DURATION_MAX: Duration = Duration::from_secs(604_800);
 
+const SIZE: usize = 100;
+const KEYS: u64 = 1000;
+
 const EXAMPLES: &str = "\
 WORKLOADS
   get, exists, set  on --keys znodes that the run creates and fills first
@@ -70,10 +73,10 @@ pub struct Arguments {
     #[arg(short, long, value_name = "N")]
     pub(crate) outstanding: Option<usize>,
     /// Bytes of data in each znode.
-    #[arg(short, long, value_name = "BYTES", default_value_t = 100, value_parser = parse_size)]
+    #[arg(short, long, value_name = "BYTES", default_value_t = SIZE, value_parser = parse_size)]
     pub(crate) size: usize,
     /// Number of znodes to choose from.
-    #[arg(short, long, value_name = "N", default_value_t = 1000)]
+    #[arg(short, long, value_name = "N", default_value_t = KEYS)]
     pub(crate) keys: u64,
     /// Uses the first --keys znodes that fill created below this path. Writes replace their data with random bytes. Deletes nothing.
     #[arg(long, value_name = "PATH")]
@@ -121,6 +124,22 @@ impl Arguments {
     pub(crate) fn servers(&self) -> Result<String, BenchError> {
         let given = self.session.connect.server_or(self.servers.as_deref()).map_err(|why| bad("connection options", &why))?;
         Ok(given.map_or_else(|| Host::loopback(DEFAULT_PORT).to_string(), str::to_owned))
+    }
+
+    /// The options that differ from their defaults, but that the workload does not use. They are no error, because a script may run
+    /// several workloads with one set of options.
+    pub(crate) fn unused(&self) -> impl Iterator<Item = &'static str> {
+        let workload = self.workload;
+        let is_fill = workload == Workload::Fill;
+        let options = [
+            ("--outstanding", self.outstanding.is_some() && workload == Workload::Watch),
+            ("--size", self.size != SIZE && workload == Workload::Sessions),
+            ("--keys", self.keys != KEYS && !workload.uses_keys() && self.tree.is_none()),
+            ("--spread", self.spread != Distribution::Uniform && (is_fill || !workload.uses_keys())),
+            ("--duration", self.duration != Duration::from_secs(10) && is_fill),
+            ("--warm-up", self.warm_up != Duration::from_secs(1) && is_fill),
+        ];
+        options.into_iter().filter_map(|(option, is_unused)| is_unused.then_some(option))
     }
 }
 
@@ -287,6 +306,15 @@ mod tests {
         assert_eq!(shape("sessions"), (1_000, 100));
         assert_eq!(shape("failover -c 3"), (3, 1));
         assert_eq!(shape("watch h:1 -o 4"), (1_000, 4));
+    }
+
+    #[test]
+    fn options_that_the_workload_does_not_use_are_named() {
+        let unused = |line: &str| Command::parse_from(line.split(' ')).arguments.unused().collect::<Vec<_>>().join(" ");
+        assert_eq!(unused("bench fill --tree /t"), "");
+        assert_eq!(unused("bench get -o 2 -s 5 -k 7 --spread zipf -d 1 -w 0"), "");
+        assert_eq!(unused("bench watch -o 2 -s 5 -k 7 --spread zipf"), "--outstanding --keys --spread");
+        assert_eq!(unused("bench fill --tree /t -k 7 -d 1 -w 0"), "--duration --warm-up");
     }
 
     #[test]

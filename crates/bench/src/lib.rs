@@ -68,6 +68,9 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 /// The result as text, and whether all replies were in order.
 fn run_all(arguments: &Arguments) -> Result<(String, bool), BenchError> {
     let plan = RunPlan::new(arguments, arguments.progress || io::stderr().is_terminal())?;
+    for option in arguments.unused() {
+        console::message(format_args!("paddock: warning: the workload {} does not use {option}", plan.workload));
+    }
     let servers = addresses::without_dead(Servers::resolve(&arguments.servers()?)?);
     let other = arguments.compare.as_deref().map(Servers::resolve).transpose()?.map(addresses::without_dead);
     allow_files(plan.connections as u64 + FILES_BESIDES)?;
