@@ -192,7 +192,9 @@ pub(crate) fn check_log_dir(fs: &dyn FileSystem, data_dir: &Path, snap_dir: &Pat
 /// Whether two paths lead to one directory, for example through a symbolic link, a bind mount or a relative path.
 pub(crate) fn is_same_directory(one: &Path, other: &Path) -> bool {
     let identity = |path: &Path| path.metadata().ok().map(|found| (found.dev(), found.ino()));
-    one == other || identity(one).is_some_and(|one| identity(other) == Some(one))
+    // A directory whose disk is missing can be compared only by its path.
+    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    absolute(one) == absolute(other) || identity(one).is_some_and(|one| identity(other) == Some(one))
 }
 
 /// The newest log file.
