@@ -139,8 +139,9 @@ fn an_outage_ends_with_the_transfer_that_was_under_way() {
             let (_, followers, loaded_at) = world.begin_snapshot(is_wiped, load_ms);
             let is_noticed = world.random.chance(50);
             followers.iter().take(voters / 2).for_each(|&node| world.crash(node, is_noticed));
-            // The txns of up to a second follow the snapshot.
-            world.expect_outage(world.sync_limit_end(), loaded_at + 100 * COSTS.txn_ms + ELECTION_MS);
+            // The leader keeps logging proposals, which follow the snapshot. Clients send fewer than one in 10 ms.
+            let later_txns = (loaded_at - world.bandwidth.snapshots[0]) / 10;
+            world.expect_outage(world.sync_limit_end(), loaded_at + later_txns * COSTS.txn_ms + ELECTION_MS);
             assert_eq!(world.bandwidth.snapshots.len(), 1);
         });
     }
@@ -168,6 +169,45 @@ fn a_returning_follower_ends_the_outage_before_the_transfer_does() {
             world.restart(followers[0]);
             world.expect_outage(i64::MAX, world.now + 2 * ELECTION_MS);
             assert!(voters > 3 || world.bandwidth.snapshots.len() == 1, "the transfer is kept");
+        });
+    }
+}
+
+#[test]
+fn a_follower_that_returns_with_uncommitted_proposals_ends_the_outage_too() {
+    for timing in timings() {
+        play_with(3, 0, false, timing, |world| {
+            let (leader, followers, _) = world.begin_snapshot(false, 60_000);
+            let follower = followers[0];
+            let is_ahead =
+                |world: &World| world.checkers.committed().last().is_some_and(|(zxid, _)| world.nodes[follower].disk.last_zxid() > *zxid);
+            world.network.cut_paths(&[follower], &[leader]);
+            world.run_for(10);
+            while !is_ahead(world) {
+                world.run_for(1);
+            }
+            world.run_for(20);
+            world.crash(follower, true);
+            world.run_for(1500);
+            assert!(is_ahead(world), "the follower has lost its proposals");
+            world.network.heal();
+            world.restart(follower);
+            world.expect_outage(i64::MAX, world.now + 2 * ELECTION_MS);
+        });
+    }
+}
+
+#[test]
+fn a_silent_receiver_does_not_keep_a_returning_follower_from_forming_a_quorum() {
+    for leader_timeout_ms in [0, 100] {
+        play_with(3, 0, false, Timing { leader_timeout_ms, ..Timing::new(100, 100, 5) }, |world| {
+            let (leader, followers, _) = world.begin_snapshot(false, 60_000);
+            world.crash(followers[0], true);
+            world.network.cut_paths(&[MEMBER], &[leader, followers[0]]);
+            world.network.cut_paths(&[leader, followers[0]], &[MEMBER]);
+            world.run_for(200);
+            world.restart(followers[0]);
+            world.expect_outage(i64::MAX, world.now + 2 * ELECTION_MS);
         });
     }
 }

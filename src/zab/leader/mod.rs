@@ -211,7 +211,7 @@ impl Leader {
     /// Steps down early if so many voters have switched to a better candidate that no quorum can connect. A leader that its predecessor
     /// named without an election also steps down if too many voters missed that transfer and started an election.
     pub(super) fn notified(&mut self, from: ServerId, notification: &Notification, core: &Core, now_ms: i64) -> Result<(), Reason> {
-        self.note_looking(from, notification);
+        self.note_looking(from, notification, now_ms);
         if notification.state == ServerState::Looking {
             self.candidates.insert(from, notification.vote.peer_epoch);
         }

@@ -10,7 +10,7 @@
 //! them after stepping down. It holds no lease, so it answers no read, expires no session and sends no PING to a learner that serves.
 //! Commits and `sync` need no rule here, because only synchronized followers count for them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::{Leader, LeaderPhase};
 use crate::ids::{ServerId, Zxid};
@@ -36,8 +36,8 @@ pub(in crate::zab) struct QuorumWait {
     pub(super) stage: WaitStage,
     /// When a transfer was last under way. Its learner then has syncLimit to show that it follows.
     transferred_ms: Option<i64>,
-    /// The voters with data that are looking for a leader, and are not connected.
-    pub(super) looking: BTreeSet<ServerId>,
+    /// The voters with data that are looking for a leader, and are not connected, each with the time since which it has been.
+    pub(super) looking: BTreeMap<ServerId, i64>,
     /// When the last wait ended. Clients could reach no server before that, so their session timeouts restart.
     pub(in crate::zab) ended_ms: Option<i64>,
 }
@@ -71,10 +71,10 @@ impl Leader {
         core.membership.contains_quorum(&followers.filter_map(|handler| handler.sid).chain([core.own]).collect())
     }
 
-    pub(super) fn note_looking(&mut self, from: ServerId, notification: &Notification) {
+    pub(super) fn note_looking(&mut self, from: ServerId, notification: &Notification, now_ms: i64) {
         let is_connected = self.learners.values().any(|handler| handler.sid == Some(from));
         if notification.state == ServerState::Looking && notification.vote.zxid >= Zxid::ZERO && !is_connected {
-            self.wait.looking.insert(from);
+            self.wait.looking.entry(from).or_insert(now_ms);
         } else {
             self.wait.looking.remove(&from);
         }
@@ -83,10 +83,24 @@ impl Leader {
     /// Whether to keep a transfer although the connected voters are no quorum. Followers that get no PINGs leave, and cannot rejoin a
     /// leader that has too few others. The leader therefore steps down only if an election could form a quorum without the transfer.
     pub(super) fn keeps_transfer(&self, core: &Core) -> bool {
+        self.has_transfer(core) && !self.could_elect(i64::MAX, core)
+    }
+
+    /// Whether the voters that need no transfer are a quorum. A voter that is not connected counts if it was looking by `looking_by_ms`.
+    fn could_elect(&self, looking_by_ms: i64, core: &Core) -> bool {
         let ready = self.learners.values().filter(|handler| !handler.has_long_transfer() && handler.last_zxid >= Zxid::ZERO);
-        let looking = self.wait.looking.difference(&core.unreachable).copied();
-        let voters = ready.filter_map(|handler| handler.sid).chain(looking).chain([core.own]).collect();
-        self.has_transfer(core) && !core.membership.contains_quorum(&voters)
+        let looking = self.wait.looking.iter().filter(|(sid, since_ms)| **since_ms <= looking_by_ms && !core.unreachable.contains(sid));
+        let voters = ready.filter_map(|handler| handler.sid).chain(looking.map(|(sid, _)| *sid)).chain([core.own]).collect();
+        core.membership.contains_quorum(&voters)
+    }
+
+    /// Whether only an election can form a quorum before the transfer ends. A returning voter cannot join this leader if the transfer's
+    /// receiver has fallen silent, because too few servers then confirm the leader. A voter that returns with uncommitted proposals is
+    /// not synchronized until they commit, and they cannot commit without that voter.
+    fn needs_election(&self, core: &Core) -> bool {
+        self.wait.stage != WaitStage::None
+            && self.could_elect(self.now_ms - core.timing.tick_ms, core)
+            && !self.is_quorum_with(|handler| !handler.has_long_transfer() && handler.stage != Stage::Waiting, core)
     }
 
     /// Starts to wait if only a transfer keeps this leader in its role. The caller must then count the grants.
@@ -108,6 +122,9 @@ impl Leader {
     /// Steps down, or suspends all service, once no quorum has followed for syncLimit. Called once per PING interval.
     pub(super) fn check_followed(&mut self, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         self.note_followed(core);
+        if self.needs_election(core) {
+            return Err(Reason::QuorumLost);
+        }
         if self.has_transfer(core) {
             self.wait.transferred_ms = Some(self.now_ms);
         }
