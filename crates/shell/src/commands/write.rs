@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use crate::command::{Argument, Command, CommandClass, Flag, Kind, flag, flag_with, legacy, optional, required};
 use crate::context::Context;
 use crate::failure::{At, Failure, unless};
-use crate::options::Call;
+use crate::options::{Call, check_path};
 use crate::output::Output;
 use crate::subtree::listing;
 use crate::text::{parse_acl, stat_json};
@@ -141,7 +141,9 @@ fn create(context: &Context, call: &Call, output: &mut Output) -> Result<(), Fai
         Some(ttl) if !(1..=TTL_MAX).contains(&ttl) => return wrong(&format!("ttl must be positive and cannot be larger than: {TTL_MAX}")),
         _ => {}
     }
-    let path = call.path(0)?;
+    // The sequence number completes a path that ends with a slash.
+    let prefix = call.argument(0).filter(|path| sequential && check_path(&format!("{path}1")).is_ok());
+    let path = prefix.map_or_else(|| call.path(0), Ok)?;
     let data = data(context, call)?;
     let acl = parse_acl(call.argument(2).unwrap_or("world:anyone:cdrwa"))?;
     let mode = match (ephemeral, sequential) {
