@@ -237,6 +237,7 @@ fn purge_and_history_use_only_the_log_directory_of_their_server() {
     run("cli --config one/zoo.cfg create /a", 0);
     assert!(run("history /a --from one/data", 0).contains("create /a"));
     assert!(run("purge one/data two/data -n 3", 1).contains("wrong directory"));
+    assert!(run("purge one/txns -n 3", 1).contains("give the server's dataDir"));
     assert!(run("purge one/data one/txns -n 3", 1).contains("swapped"));
     assert!(run("purge one/txns two/data -n 3", 1).contains("is another directory"));
     drop(two);

@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::console;
 use crate::storage::directory;
 use crate::storage::kept_history::KeptHistory;
-use crate::storage::{FileSystem, FilesLock, RealFileSystem, RecoveryOptions, Retention, purge as purge_files};
+use crate::storage::{FileSystem, FilesLock, RealFileSystem, RecoveryOptions, Retention, StoreLink, list_snapshots, purge as purge_files};
 use crate::times::{Times, now_ms};
 
 /// The smallest number of snapshots to keep, as in ZooKeeper.
@@ -118,6 +118,11 @@ fn remove(server: &ServerFiles, count: usize) -> Result<String, String> {
     if snap_dir != log_dir && is_running(&server.data_log_dir) == Some(true) && is_running(data_dir) == Some(false) {
         let [log, data] = [&server.data_log_dir, data_dir].map(|dir| dir.display());
         return Err(format!("{log} is the dataLogDir of a running server, whose dataDir is not {data}. Give that server's zoo.cfg"));
+    }
+    let lacks_snapshots = list_snapshots(fs.as_ref(), &snap_dir).is_ok_and(|snapshots| snapshots.is_empty());
+    if snap_dir == log_dir && server.has_logs() && lacks_snapshots && matches!(StoreLink::in_use(fs.as_ref(), &snap_dir), Ok(None)) {
+        let dir = data_dir.display();
+        return Err(format!("{dir} has transaction logs but no snapshot. If it is a dataLogDir, give the server's dataDir or zoo.cfg"));
     }
     let files = FilesLock::new(Arc::clone(&fs), snap_dir.clone());
     let excludes_processes = files.lock().map_err(|error| error.to_string())?.excludes_processes();
