@@ -274,7 +274,7 @@ pub(super) const TABLE: &[Section] = sections! {
         "fastleader.maxNotificationInterval": Is("60000"), Restart, ensemble.notification_max_ms = |v| decode_u32(v, 1);
         /// The number of transactions cached for synchronizing followers, at least 500.
         "commitLogCount": Is("500"), Restart, ensemble.commit_log_count = |v| decode_u32(v, 0).map(|count| count.max(500));
-        /// A follower synchronizes from the log files if it lacks less than this fraction of a snapshot's size; -1 means never.
+        /// A follower synchronizes from the log files if it lacks less than this fraction of a snapshot's size, up to 1; -1 means never.
         "snapshotSizeFactor": Unset("1, or 0.33 for a ZooKeeper follower"), Restart,
             ensemble.snapshot_size_factor = words::snapshot_size_factor;
         /// Always synchronizes followers by snapshot.
