@@ -311,7 +311,9 @@ impl<'a> Planner<'a> {
         if is_tight && balance.kept - snapshots > balance.volume.sum(LOG_FILE_BYTES_MIN, 0, 0) + share {
             return 0;
         }
-        of_log((for_log / (self.retain + 2)).max(shortest_log.min(balance.space / 16)) - self.files.closed_log_bytes_since_snapshot())
+        // Longer logs only save snapshots, so they leave the slack free. On btrfs, data that once filled the volume starves the metadata.
+        let longest_log = (for_log - Self::slack(balance)) / (self.retain + 2);
+        of_log(longest_log.max(shortest_log.min(balance.space / 16)) - self.files.closed_log_bytes_since_snapshot())
     }
 
     /// How much more than now the files take when the `count`th next snapshot begins. The first snapshots may free nothing, if the retained

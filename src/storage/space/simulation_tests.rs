@@ -390,6 +390,20 @@ fn a_queue_works_below_the_formula_as_long_as_a_snapshot_cycle_fits() {
     }
 }
 
+/// btrfs assigns its space in chunks of up to a tenth of the device, and needs some that data has never taken for its metadata.
+#[test]
+fn the_log_of_a_queue_leaves_more_than_the_margin_free() {
+    let size = 232 * MIB;
+    let mut simulation = Simulation::new(Store::Memory, SHARED, size, 24 * MIB);
+    simulation.step_max = MIB / 2;
+    let mut least_free = size;
+    for _ in 0..1200 {
+        simulation.tick(Load::Queue);
+        least_free = least_free.min(simulation.least_free());
+    }
+    assert!(least_free > size / 5, "{least_free} bytes were free: {}", simulation.describe());
+}
+
 #[test]
 fn a_leak_is_rejected_while_overwrites_continue_and_can_be_deleted() {
     for (store, layout, size) in deployments() {
