@@ -33,6 +33,9 @@ class Pair:
         self.lossless, self.acknowledged = mode != "async", 0
         # The hosts whose binary log was written while their disk was full.
         self.was_full = set()
+        # MariaDB 11.4 and later cannot replicate from a peer whose generated certificate is not yet valid.
+        self.needs_clocks = database == "mariadb-11.8"
+        self.is_clock_wrong = False
         network.start_ensemble(kind=kind)
         self.both = self.master, self.standby = [Database(network, number, kind=database) for number in (1, 2)]
         for host, peer in (self.both, self.both[::-1]):
@@ -78,6 +81,8 @@ class Pair:
         """Waits for a master with a ready standby."""
         def is_whole():
             self.start_what_has_ended()
+            if self.is_clock_wrong and any("this host's clock" in (host.own().get("reason") or "") for host in self.both):
+                self.correct_clocks()
             for order in (self.both, self.both[::-1]):
                 self.master, self.standby = order
                 if self.master.is_active():
@@ -135,6 +140,8 @@ class Pair:
         self.verify()
         self.figures.update({f"s without a write, {name}": writer.longest_gap(began) for name, writer in self.writers.items()})
         self.note(fault)
+        if self.is_clock_wrong:
+            self.correct_clocks()
         # The standby can exceed `max_lag` during the verification, and must then refuse the next failover.
         self.settle()
 
@@ -311,10 +318,20 @@ class Pair:
         # MariaDB would try its write again only after a minute.
         self.master.kill_server()
 
+    def set_clock(self, host, seconds):
+        (host.folder / "offset.new").write_text(f"{seconds:+}")
+        (host.folder / "offset.new").replace(host.folder / "offset")
+
+    def correct_clocks(self):
+        """Follows the agent's advice. Replication must then resume without a restart."""
+        for host in self.both:
+            self.set_clock(host, 0)
+        self.is_clock_wrong = False
+
     def set_clock_back(self):
         offset = self.master.folder / "offset"
-        offset.with_suffix(".new").write_text(str(int(offset.read_text()) - 3600))
-        offset.with_suffix(".new").replace(offset)
+        self.set_clock(self.master, int(offset.read_text()) - 3600)
+        self.is_clock_wrong = self.needs_clocks
         is_set = f"SELECT UNIX_TIMESTAMP() < {time.time() + int(offset.read_text()) + 600}"
         wait("the old time", lambda: self.master.sql(is_set, code=None) == "1")
 

@@ -26,7 +26,8 @@ const MISCONFIGURATION_CODES: [u32; 16] = [1044, 1045, 1064, 1130, 1142, 1227, 1
 
 /// Without this client option, a server or a dump can request any file that the agent can read.
 pub(super) const NO_LOCAL_FILES: &str = "--local-infile=0";
-pub(super) const TLS_REMEDY: &str = "; check tls_ca, and that the peer's certificate has its name or address";
+/// MariaDB 11.4 and later generate a certificate at each start, which a host whose clock is behind rejects as not yet valid.
+pub(super) const TLS_REMEDY: &str = "; check tls_ca, this host's clock, and that the peer's certificate has its name or address";
 
 /// The single-row results of a batch of statements, merged into one map from column name to value.
 #[derive(Debug, Default)]
