@@ -1,4 +1,4 @@
-"""MariaDB, HAProxy and PostgreSQL from Debian's packages, MySQL from conda-forge, and Patroni."""
+"""MariaDB, MySQL 9, HAProxy and PostgreSQL from Debian's packages, MySQL 8 from conda-forge, and Patroni."""
 import os
 import pathlib
 import shutil
@@ -9,9 +9,15 @@ from testkit import debian, deps, stage
 
 PACKAGES = ("mariadb-server-core", "mariadb-client", "mariadb-client-core", "libmariadb3", "libaio1", "liburing2", "libnuma1", "libedit2",
             "libncurses6", "haproxy", "liblua5.3-0", "libopentracing-c-wrapper0", "libopentracing1", "libfaketime", "mariadb-backup")
-MYSQL = {"mysql-8.0": "8.0.33", "mysql-8.4": "8.4.2", "mysql-9": "9.6.0"}
-NEWER_MARIADB = "mariadb-11.8"
-KINDS = ("mariadb", NEWER_MARIADB, *MYSQL)
+MYSQL = {"mysql-8.0": "8.0.33", "mysql-8.4": "8.4.2"}
+# The databases of later Debian releases, each with its suite and its packages.
+NEWER = {
+    "mariadb-11.8": ("trixie", "mariadb-server-core,mariadb-client,mariadb-backup"),
+    "mysql-9": ("sid", "mysql-server-core,mysql-server,mysql-client"),
+}
+NEWER_PROGRAMS = ("mariadbd", "mariadb", "mariadb-dump", "mariadb-backup", "mbstream", "my_print_defaults", "resolveip", "mysqld", "mysql",
+                  "mysqldump", "mysqlbinlog")
+KINDS = ("mariadb", "mariadb-11.8", *MYSQL, "mysql-9")
 POSTGRESQL = ("postgresql-15", "postgresql-client-15", "libpq5", "libxslt1.1")
 PATRONI = ("patroni[zookeeper]==4.1.6", "psycopg2-binary==2.9.13")
 ROOT = stage.DEPS / "debian-agent"
@@ -30,21 +36,21 @@ def mysql(kind: str) -> pathlib.Path:
     return folder
 
 
-def newer_mariadb() -> pathlib.Path:
-    """The folder of Debian 13's MariaDB. Its programs need that release's C library, so each is started by a loader that has its name."""
-    folder = stage.DEPS.resolve() / "debian-mariadb-11.8"
+def from_newer_debian(kind: str) -> pathlib.Path:
+    """The folder of a database. Its programs need their release's C library, so each is started by a loader that has its name."""
+    suite, packages = NEWER[kind]
+    folder = stage.DEPS.resolve() / f"debian-{kind}"
     with deps.locked(folder.name):
         if not (folder / "complete").exists():
             stage.need("debootstrap")
             shutil.rmtree(folder, ignore_errors=True)
-            packages = "--include=mariadb-server-core,mariadb-client,mariadb-backup"
-            debian.run(["debootstrap", "--download-only", "--variant=minbase", packages, "trixie", str(folder)], folder.parent)
+            debian.run(["debootstrap", "--download-only", "--variant=minbase", f"--include={packages}", suite, str(folder)], folder.parent)
             for package in folder.glob("var/cache/apt/archives/*.deb"):
-                if package.name.startswith(("lib", "mariadb", "zlib")):
+                if package.name.startswith(("lib", "mariadb", "mysql", "zlib")):
                     debian.run(["dpkg-deb", "-x", str(package), "."], folder)
             loader = next(folder.glob("usr/lib/*-linux-gnu/ld-linux-*"))
-            for name in ("mariadbd", "mariadb", "mariadb-dump", "mariadb-backup", "mbstream", "my_print_defaults", "resolveip"):
-                for program in folder.glob(f"usr/*bin/{name}"):
+            for name in NEWER_PROGRAMS:
+                for program in [found for found in folder.glob(f"usr/*bin/{name}") if not found.is_symlink()]:
                     real = program.rename(f"{program}.real")
                     program.write_text(f'#!/bin/sh\nexec {shutil.copy(loader, folder / name)} --library-path {loader.parent} {real} "$@"\n')
                     program.chmod(0o755)
@@ -54,8 +60,8 @@ def newer_mariadb() -> pathlib.Path:
 
 def home(kind: str) -> pathlib.Path:
     """The folder above a database's `bin`."""
-    if kind == NEWER_MARIADB:
-        return newer_mariadb()
+    if kind in NEWER:
+        return from_newer_debian(kind)
     return mysql(kind) if kind in MYSQL else ROOT / "usr"
 
 
