@@ -81,7 +81,7 @@ def error(status: int, code: str) -> Answer:
 
 
 def round_trip(folder: pathlib.Path, target: str | pathlib.Path, variables: dict[str, str]) -> Archiver:
-    """Archives with a retention that removes objects, goes on after a kill, verifies and restores."""
+    """Archives with a retention that removes objects, goes on after a kill, verifies and restores. Then adds backups beside the archive."""
     server = standalone(folder / "server")
     writer = Writes([server])
     archiver = Archiver(folder, [server], target, *QUICKLY, "--base-interval", "2s", "--keep", "3s", variables=variables).start()
@@ -98,6 +98,13 @@ def round_trip(folder: pathlib.Path, target: str | pathlib.Path, variables: dict
     archiver.stop()
     assert len(archiver.lines()) == 1 and "verified" in archiver.run("archive", "verify", target)
     assert_exact(archiver.restore(), live, ended_ms)
+    first, second = (json.loads(archiver.run("backup", "--json", "--config", server.config_path, "--keep", "1", target)) for _ in range(2))
+    assert second["removed"] == [first["path"]]
+    assert [it["path"] for it in json.loads(archiver.run("backup", "verify", "--json", target))["backups"]] == [second["path"]]
+    assert "verified" in archiver.run("archive", "verify", target)
+    archiver.target = second["path"]
+    assert_exact(archiver.restore(), live, ended_ms)
+    archiver.target = target
     return archiver
 
 

@@ -36,7 +36,7 @@ Exit codes: 0 done or stopped, 1 failed, 2 wrong arguments.";
 pub struct ArchiveArguments {
     #[command(subcommand)]
     pub(super) command: Option<ArchiveCommand>,
-    /// A directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. It holds the archive of one ensemble and nothing else.
+    /// A directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. It holds one ensemble's archive, and may hold backups.
     #[arg(required = true)]
     pub(super) target: Option<PathBuf>,
     #[command(flatten)]
@@ -61,6 +61,12 @@ pub struct ArchiveArguments {
 }
 
 impl ArchiveArguments {
+    /// Whether the command is the archiver, which logs, as opposed to a subcommand, which reports.
+    #[must_use]
+    pub fn is_archiver(&self) -> bool {
+        self.command.is_none()
+    }
+
     /// Whether the command rebuilds the tree, for which it may need a temporary disk store.
     #[must_use]
     pub fn rebuilds_tree(&self) -> bool {

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use super::catalog::{Base, LineId, SnapshotId};
 use super::objects::BaseManifest;
-use super::segment::{compress, decompress};
 use super::store::{ObjectStore, with_retries};
 use crate::client::admin_server::Address;
+use crate::commands::backup::remote::{PART_BYTES, compress, decompress};
 use crate::commands::backup::replay::scratch;
 use crate::commands::backup::sources::admin_server::{DownloadError, download};
 use crate::commands::backup::state::StateSummary;
@@ -20,7 +20,6 @@ use crate::ids::Zxid;
 use crate::storage::{RealFileSystem, Restore, compression_of, read_snapshot, read_snapshot_from};
 use crate::times::now_ms;
 
-const PART_BYTES: u64 = 8 << 20;
 /// Uploads are retried, so that a short outage of the target does not require a new snapshot.
 const PART_ATTEMPTS: u32 = 30;
 const PART_PAUSE: Duration = Duration::from_secs(1);

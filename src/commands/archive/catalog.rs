@@ -13,6 +13,7 @@ use super::segment::{self, TxnHead};
 use super::store::ObjectStore;
 use crate::commands::backup::lost_writes::skips_epochs;
 use crate::commands::backup::manifest::FormatVersion;
+use crate::commands::backup::remote::decompress;
 use crate::commands::outcome::{BackupError, Result};
 use crate::history::time_search::ClockStep;
 use crate::ids::Zxid;
@@ -269,7 +270,7 @@ pub(super) fn heads(store: &ObjectStore, line: LineId, after: Zxid) -> Result<Op
     let name = line.segment(after);
     let Some(object) = store.get(&name)? else { return Ok(None) };
     let heads = |log: Vec<u8>| segment::parse_segment(&log, after).map(|txns| Some(txns.iter().map(|txn| txn.head).collect()));
-    segment::decompress(&object).and_then(heads).map_err(|why| store.corrupt(&name, why))
+    decompress(&object).and_then(heads).map_err(|why| store.corrupt(&name, why))
 }
 
 pub(super) fn last_txn(store: &ObjectStore, line: LineId, after: Zxid) -> Result<Option<TxnHead>> {

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::catalog::zxid_of;
 use super::segment::{self, TxnHead};
-use super::store::OBJECT_BYTES_MAX;
 use crate::client::admin_server::{Address, AnswerHead};
+use crate::commands::backup::remote::OBJECT_BYTES_MAX;
 use crate::commands::locate::feed_members::{FeedFailure, FeedFault, FeedMembers};
 use crate::commands::locate::{AdminFailure, explain};
 use crate::history::documents::GoneDocument;

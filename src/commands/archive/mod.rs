@@ -35,8 +35,8 @@ pub(crate) use args::ArchiveArguments;
 use args::ArchiveCommand;
 pub(super) use reader::Archive;
 use rustix::fs::Mode;
-pub(super) use store::is_url;
 
+pub(super) use crate::commands::backup::remote::is_url;
 use crate::commands::outcome::{BackupError, finish};
 
 /// Archives until SIGTERM or SIGINT, or lists or verifies an archive. Exit codes: 0 done, 1 failed, 2 wrong arguments.

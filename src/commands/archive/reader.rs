@@ -8,6 +8,8 @@ use super::listing::{SegmentEntry, ZXID_MAX};
 use super::segment::{self, LoggedTxn};
 use super::store::ObjectStore;
 use super::{ambiguity, base};
+use crate::commands::backup::choice::check_none_after;
+use crate::commands::backup::remote::decompress;
 use crate::commands::backup::replay::Workspace;
 use crate::commands::backup::state::LoadedState;
 use crate::commands::outcome::{BackupError, Result, print_notes};
@@ -46,7 +48,7 @@ pub(crate) struct ArchivePoint {
 }
 
 impl Archive {
-    /// Opens an archive for reading. Returns `None` if `location` is a directory without an archive.
+    /// Opens an archive for reading. Returns `None` if `location` holds no archive.
     pub(crate) fn open(location: &Path) -> Result<Option<Self>> {
         Self::open_store(ObjectStore::new(location)?)
     }
@@ -57,10 +59,8 @@ impl Archive {
     }
 
     fn open_store(store: ObjectStore) -> Result<Option<Self>> {
-        match (catalog::is_archive(&store)?, &store) {
-            (true, _) => {}
-            (false, ObjectStore::Directory(..)) => return Ok(None),
-            (false, ObjectStore::Bucket(..)) => return Err(Self::not_an_archive(&store)),
+        if !catalog::is_archive(&store)? {
+            return Ok(None);
         }
         let (lines, unreadable) = catalog::timelines(&store, |_, _| false)?;
         Ok(Some(Self { store, lines, unreadable: unreadable.into_values().collect() }))
@@ -120,6 +120,9 @@ impl Archive {
                     let (last, time_ms) = self.advance((line, *end), base, moment, target)?;
                     if let Moment::Time(asked_ms) = moment {
                         ambiguity::check_reached(&steps, TxnStamp { zxid: last, time_ms }, asked_ms)?;
+                    }
+                    if moment == Moment::End {
+                        check_none_after(Path::new(&self.store.to_string()), TxnStamp { zxid: last, time_ms })?;
                     }
                     notes.extend(self.alternatives(line));
                     let timeline = format!("timeline {}", Self::describe(line, *end));
@@ -394,7 +397,7 @@ impl SegmentChain<'_> {
 
     fn add(&mut self, after: Zxid, object: &[u8]) -> Result<bool> {
         let corrupt = |why| self.store.corrupt(&self.line.id.segment(after), why);
-        let log = segment::decompress(object).map_err(corrupt)?;
+        let log = decompress(object).map_err(corrupt)?;
         for txn in segment::parse_segment(&log, after).map_err(corrupt)? {
             self.last_stored = txn.head.zxid();
             if self.last_stored > self.reached {

@@ -1,12 +1,5 @@
 //! Segments: pieces of the transaction log in ZooKeeper's format, compressed with gzip, whose checksum and length cover the whole piece.
 
-use std::io::{Read, Write};
-
-use flate2::Compression;
-use flate2::read::GzDecoder;
-use flate2::write::GzEncoder;
-
-use super::store::OBJECT_BYTES_MAX;
 use crate::history::time_search::TxnStamp;
 use crate::ids::Zxid;
 use crate::storage::log_header;
@@ -89,15 +82,4 @@ pub(super) fn parse_segment(log: &[u8], after: Zxid) -> Result<Vec<LoggedTxn<'_>
     let txns = parse(log)?;
     check_order(after, &txns)?;
     if txns.is_empty() { Err("the log segment is empty".to_owned()) } else { Ok(txns) }
-}
-
-pub(super) fn compress(pieces: &[&[u8]]) -> Vec<u8> {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    pieces.iter().try_for_each(|piece| encoder.write_all(piece)).and_then(|()| encoder.finish()).expect("memory takes everything")
-}
-
-pub(super) fn decompress(object: &[u8]) -> Result<Vec<u8>, String> {
-    let mut content = Vec::new();
-    GzDecoder::new(object).take(OBJECT_BYTES_MAX as u64).read_to_end(&mut content).map_err(|error| error.to_string())?;
-    if content.len() < OBJECT_BYTES_MAX { Ok(content) } else { Err("it exceeds the maximum size of an archive object".to_owned()) }
 }

@@ -6,30 +6,27 @@ use std::fmt;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Once;
 use std::thread;
 use std::time::Duration;
 
-use paddock_objects::{FORMS, Limits, Objects};
+use paddock_objects::{Limits, Objects};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::commands::backup::directory::time_in_name;
+use crate::commands::backup::remote::{self, COMMAND_LIMITS, OBJECT_BYTES_MAX};
 use crate::commands::outcome::{BackupError, Result};
 use crate::console::guarded;
 use crate::console::new_file::{self, NewFile};
 use crate::storage::{FileSystem, RealFileSystem};
 
-/// The maximum size of an object, compressed or not. It allows for a txn far above any usual `jute.maxbuffer`.
-pub(super) const OBJECT_BYTES_MAX: usize = 256 << 20;
 /// The name prefix of files that are still being written.
 const TEMPORARY: &str = ".partial";
 /// The age at which a temporary file is assumed to be left over from a killed process.
 const ABANDONED_AGE: Duration = Duration::from_secs(3600);
 /// How many times a write may create its directory, which another archiver may remove while it is empty.
 const DIR_ATTEMPTS: u32 = 100;
-/// How long a reader retries a request. This is long, because a failed restore must start over.
-const READER_RETRY_TIME: Duration = Duration::from_secs(180);
 /// How long the archiver retries a request. This is short, because its main loop also retries, and must read the feed and count failures.
 const ARCHIVER_RETRY_TIME: Duration = Duration::from_secs(2);
 
@@ -49,15 +46,6 @@ pub(super) struct NameRange<'a> {
     pub(super) before: &'a str,
 }
 
-impl From<paddock_objects::Error> for BackupError {
-    fn from(error: paddock_objects::Error) -> Self {
-        match error {
-            paddock_objects::Error::Unavailable(text) => Self::Unavailable(text),
-            paddock_objects::Error::Refused(text) => Self::Other(text),
-        }
-    }
-}
-
 impl fmt::Display for ObjectStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -67,22 +55,10 @@ impl fmt::Display for ObjectStore {
     }
 }
 
-/// Whether an argument is meant as a URL, even if it lacks a slash. As a path, it would name a local directory such as `s3:`.
-pub(crate) fn is_url(text: &str) -> bool {
-    let Some((scheme, rest)) = text.split_once(':') else { return false };
-    let is_scheme = scheme.starts_with(|c: char| c.is_ascii_alphabetic()) && scheme.chars().all(|c| c.is_ascii_alphanumeric() || c == '+');
-    is_scheme && (rest.starts_with('/') || ["s3", "gs", "az"].iter().any(|store| scheme.eq_ignore_ascii_case(store)))
-}
-
 impl ObjectStore {
     /// Creates the store for a read-only command, without accessing the location.
     pub(super) fn new(location: &Path) -> Result<Self> {
-        fn notice(why: &str) {
-            static ONCE: Once = Once::new();
-            let seconds = READER_RETRY_TIME.as_secs();
-            ONCE.call_once(|| crate::console::message(format_args!("paddock: {why}. Each request is retried for up to {seconds} s")));
-        }
-        Self::with(location, Limits { patience: READER_RETRY_TIME, bytes_max: OBJECT_BYTES_MAX, notice })
+        Self::with(location, COMMAND_LIMITS)
     }
 
     pub(super) fn for_archiver(location: &Path) -> Result<Self> {
@@ -90,16 +66,10 @@ impl ObjectStore {
     }
 
     fn with(location: &Path, limits: Limits) -> Result<Self> {
-        let text = location.to_string_lossy();
-        if text.contains("://") {
-            let environment = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-            let objects = Objects::new(&text, environment, limits).map_err(BackupError::Arguments)?;
-            return Ok(Self::Bucket(text.trim_end_matches('/').to_owned(), Box::new(objects)));
-        }
-        if is_url(&text) {
-            return Err(BackupError::Arguments(format!("the location must be a directory, {FORMS}")));
-        }
-        Ok(Self::Directory(location.to_path_buf(), None))
+        Ok(match remote::client(location, limits)? {
+            Some(objects) => Self::Bucket(location.to_string_lossy().trim_end_matches('/').to_owned(), Box::new(objects)),
+            None => Self::Directory(location.to_path_buf(), None),
+        })
     }
 
     /// Makes a directory store list each timeline only once. Unlike a bucket, a directory must be read entirely for any range of names.
@@ -174,14 +144,17 @@ impl ObjectStore {
         }
     }
 
-    /// The name of some entry in `dir`, which ends with a slash, or is empty for the whole store.
+    /// The name of some entry in `dir`, which ends with a slash, or is empty for the whole store. Backups do not count.
     pub(super) fn any_name(&self, dir: &str) -> Result<Option<String>> {
         let mut found = None;
+        let is_backup = |name: &str| name.split('/').next().is_some_and(|first| time_in_name(Path::new(first)).is_some());
         match self {
-            Self::Directory(root, _) => visit_entries(&root.join(dir), &|name| !is_ignored(name), &mut |name, _| found = Some(name))?,
+            Self::Directory(root, _) => {
+                visit_entries(&root.join(dir), &|name| !is_ignored(name) && !is_backup(name), &mut |name, _| found = Some(name))?;
+            }
             Self::Bucket(_, objects) => objects.visit(dir, "", &mut |name, _| {
-                found = Some(name.to_owned());
-                false
+                found = (!is_backup(name)).then(|| name.to_owned());
+                found.is_none()
             })?,
         }
         Ok(found)
@@ -246,7 +219,8 @@ impl ObjectStore {
         let newest = found.iter().map(|(name, _)| name).filter(is_timeline).max();
         for (name, data) in &found {
             let is_old = data.modified().is_ok_and(|time| time.elapsed().is_ok_and(|age| age > ABANDONED_AGE));
-            if is_old && name.starts_with(TEMPORARY) {
+            // A directory with such a name is a backup that is being written.
+            if is_old && name.starts_with(TEMPORARY) && data.is_file() {
                 self.remove(name)?;
             } else if is_timeline(&name) && Some(name) != newest {
                 // Ignore the error: `remove_dir` is expected to fail for a directory that still has objects.
@@ -369,6 +343,19 @@ mod tests {
         timelines.iter().try_for_each(fs::create_dir).expect("writable");
         ObjectStore::Directory(dir.path().to_owned(), None).tidy().expect("it can be listed");
         assert_eq!(timelines.map(|path| path.exists()), [false, true]);
+    }
+
+    #[test]
+    fn backups_are_neither_foreign_entries_nor_temporary_files() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let store = ObjectStore::Directory(dir.path().to_owned(), None);
+        for path in ["backup-2026-01-01T00-00-00Z", ".partial"].map(|name| dir.path().join(name)) {
+            fs::create_dir(&path).and_then(|()| fs::File::open(&path)?.set_modified(std::time::UNIX_EPOCH)).expect("writable");
+        }
+        store.tidy().expect("nothing is removed");
+        assert_eq!(store.any_name("").expect("it can be listed"), None);
+        fs::create_dir(dir.path().join("backup-notes")).expect("writable");
+        assert_eq!(store.any_name("").expect("it can be listed").as_deref(), Some("backup-notes"));
     }
 
     #[test]

@@ -3,9 +3,10 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, Subcommand};
 
 use super::sources::in_step::Access;
 use super::sources::leader::LeaderSearch;
@@ -19,7 +20,7 @@ use crate::commands::locate::{ADMIN_VARIABLE, client_port, first_reachable, name
 use crate::commands::outcome::{BackupError, Result};
 use crate::commands::server_files::ServerFiles;
 use crate::config;
-use crate::console::quoting::quoted;
+use crate::console::duration;
 use crate::storage::RecoveryOptions;
 use crate::storage::directory::is_of_member;
 
@@ -31,21 +32,24 @@ const SERVER_HELP: &str = "Source: the ensemble with these client addresses. Its
 const EXAMPLES: &str = "\
 EXAMPLES
   Nightly, on the host of a server:
-    paddock backup --config /etc/paddock/zoo.cfg --keep 7 /var/backups/zookeeper
+    paddock backup --keep 7 s3://backups/zookeeper
+  From monitoring, to detect a corrupt or missed backup:
+    paddock backup verify --max-age 26h s3://backups/zookeeper
   An ensemble, from any host:
     paddock backup --server zk1:2181,zk2:2181,zk3:2181 /var/backups/zookeeper
   A standalone Paddock or ZooKeeper 3.9 server, from any host through its AdminServer:
     paddock backup --admin-server http://zk1:8080 /var/backups/zookeeper
 
-Each backup is a subdirectory of FOLDER. It appears when it is complete and verified, and is a data directory from which Paddock and
-ZooKeeper can start. `paddock restore` restores it.
+Each backup is a subdirectory of FOLDER. It appears when it is complete and verified, and `paddock restore` restores it. A local backup is
+a data directory from which Paddock and ZooKeeper can start.
+
+A backup for an object store is first written to TMPDIR or /var/tmp. The store is configured by the variables of its own tools, such as
+AWS_REGION. See docs/operating/object-stores.md.
 
 A standalone server without an AdminServer can only be backed up on its own machine, by --config or --data-dir.
 
 With --config, the backup fails if the ensemble member reports on its client port that it is not in sync with the leader. A stopped
 member may lack acknowledged writes: its backup is written, but deletes no other backup, and the exit code is 3.
-
-Without a source, PADDOCK_SERVER is used for --server, or else PADDOCK_ADMIN_SERVER for --admin-server.
 
 With --server, the TLS options apply to both client and quorum ports. If their TLS settings differ, use --quorum.
 
@@ -53,13 +57,15 @@ Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 written from a stopped member
 
 /// Backs up a Paddock or ZooKeeper server or ensemble, running or stopped.
 #[derive(Args, Clone, Debug)]
-#[command(after_long_help = EXAMPLES)]
+#[command(after_long_help = EXAMPLES, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 #[command(group = clap::ArgGroup::new("source").args(["config", "data_dir", "quorum"]))]
 #[command(mut_arg("server", |arg| arg.value_name("HOST:PORT,…").help(SERVER_HELP)))]
 pub struct Arguments {
-    /// The directory that holds the backups. It is created if it does not exist.
-    #[arg(id = "folder", value_name = "FOLDER")]
-    pub(crate) dir: PathBuf,
+    #[command(subcommand)]
+    pub(super) command: Option<BackupCommand>,
+    /// Holds the backups: a directory, which is created if necessary, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
+    #[arg(id = "folder", value_name = "FOLDER", required = true)]
+    pub(crate) dir: Option<PathBuf>,
     /// Source: the data directories in this zoo.cfg. It takes precedence over --admin-server.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
@@ -90,6 +96,31 @@ pub struct Arguments {
     /// The connection options.
     #[command(flatten)]
     pub(crate) connect: ConnectArguments,
+}
+
+#[derive(Subcommand, Clone, Debug)]
+pub(super) enum BackupCommand {
+    /// Lists the backups of each source, oldest first.
+    List(BackupLocation),
+    /// Reads every backup as a restore would. Fails if one is corrupt, or if there is none.
+    Verify {
+        #[command(flatten)]
+        place: BackupLocation,
+        /// Also fails if the newest backup of a server or ensemble is older than this, such as 26h.
+        #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+        max_age: Option<Duration>,
+    },
+}
+
+// No doc comment: clap would show it as the description of the command.
+#[derive(Args, Clone, Debug)]
+pub(super) struct BackupLocation {
+    /// A directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, or one backup in it.
+    #[arg(id = "folder", value_name = "FOLDER")]
+    pub(super) dir: PathBuf,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    pub(super) json: bool,
 }
 
 /// The value of `--history`; `None` if the option is not given.
@@ -210,6 +241,11 @@ impl DataPaths {
         Ok(ServerFiles::open(&self.data_dir, self.is_log_dir_given.then_some(&self.data_log_dir))?.require_log_dir()?)
     }
 
+    /// The data directory, or its closest ancestor that exists.
+    pub(crate) fn existing_dir(&self) -> Option<PathBuf> {
+        std::path::absolute(&self.data_dir).ok()?.ancestors().find(|dir| dir.is_dir()).map(Path::to_owned)
+    }
+
     pub(crate) fn options(&self) -> RecoveryOptions {
         let is_member = self.is_member == Some(true);
         RecoveryOptions { is_member, ..RecoveryOptions::new(&self.data_dir, &self.data_log_dir, self.trust_empty) }
@@ -261,6 +297,17 @@ impl fmt::Display for BackupSource {
 }
 
 impl Arguments {
+    /// The target of a new backup. After an option, clap takes the name of a subcommand for the target.
+    pub(super) fn location(&self) -> Result<&Path> {
+        let dir = self.dir.as_deref().ok_or_else(|| BackupError::Arguments("give the FOLDER that holds the backups".to_owned()))?;
+        match dir.to_str().filter(|name| matches!(*name, "list" | "verify" | "help")) {
+            Some(name) => Err(BackupError::Arguments(format!(
+                "`{name}` is a subcommand, and must directly follow `paddock backup`. For a directory with that name, write ./{name}"
+            ))),
+            None => Ok(dir),
+        }
+    }
+
     pub(crate) fn source(&self) -> Result<BackupSource> {
         let hosts = |text: &str| match servers::parse(text) {
             Ok((hosts, _)) => Ok(hosts),
@@ -293,18 +340,9 @@ impl Arguments {
                 BackupSource::Ensemble(LeaderSearch::Clients(hosts), to_clients, to_leader)
             }
             _ => {
-                return Err(missing_source("give a source: --config, --data-dir, --server, --quorum or --admin-server"));
+                let why = "name the server: give --config, --server, --admin-server, --data-dir or --quorum";
+                return Err(BackupError::Arguments(why.to_owned()));
             }
         })
     }
-}
-
-/// The error for a command without a source. It names the zoo.cfg of the container image or the package, but does not use that file,
-/// because a backup of another server than the intended one would look like a success.
-pub(crate) fn missing_source(message: &str) -> BackupError {
-    let dir = |name| std::env::var_os(name).map(PathBuf::from);
-    let dirs = [dir("ZOOCFGDIR"), dir("ZOO_DATA_DIR").map(|data| data.join("conf")), Some("/etc/paddock".into())];
-    let file = dirs.into_iter().flatten().map(|dir| dir.join("zoo.cfg")).find(|file| file.is_file());
-    let hint = file.map(|file| format!(". For the server on this host, add --config {}", quoted(&file.to_string_lossy())));
-    BackupError::Arguments(format!("{message}{}", hint.unwrap_or_default()))
 }

@@ -3,14 +3,15 @@
 //! After a recovery, a backup's log spans the zxids and times of the lost writes without containing them. A backup's range therefore does
 //! not prove that it has the requested state.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::comparison::{Kinship, compare};
-use super::directory::{containing, list, time_in_name};
-use super::lost_writes::{StoredBackup, skips_epochs};
-use super::manifest;
+use super::directory::time_in_name;
+use super::lost_writes::skips_epochs;
+use super::repository::{ListedBackup, Repository};
 use super::series::by_source;
 use super::sources::log_copy::around;
+use super::stored::{FileSelection, StoredBackup};
 use crate::commands::outcome::{BackupError, Result};
 use crate::console::quoting::quoted;
 use crate::history::Moment;
@@ -26,12 +27,11 @@ pub(crate) struct BackupChoice {
     pub(crate) notes: Vec<String>,
 }
 
-/// Chooses among the backups in the directory `path`, which may also be one backup.
-pub(crate) fn choose(path: &Path, moment: Moment) -> Result<BackupChoice> {
-    let (backups, mut notes) = candidates(path, moment)?;
+pub(crate) fn choose(repository: &Repository, moment: Moment) -> Result<BackupChoice> {
+    let (backups, mut notes) = candidates(repository, moment)?;
     let mut sources = by_source(backups);
     if sources.len() > 1 {
-        return Err(several_sources(path, &sources, moment));
+        return Err(several_sources(&repository.path, &sources, moment));
     }
     let mut backups = sources.pop().unwrap_or_default();
     let Some((index, zxid)) = best(&backups, moment)? else {
@@ -59,17 +59,35 @@ pub(crate) fn choose(path: &Path, moment: Moment) -> Result<BackupChoice> {
     }
     let source_end = backups[index].manifest.last.max(backups[backups.len() - 1].manifest.last);
     let backup = backups.swap_remove(index);
-    let dir = if backup.path == path { containing(path) } else { Some(path) };
-    let newest = dir.and_then(|dir| list(dir).ok()?.pop()).filter(|newest| *newest != backup.path);
+    let newest = repository.newest_path().filter(|newest| *newest != backup.path);
     notes.extend(newest.map(|newest| format!("the newest backup, {}, is not used", newest.display())));
     Ok(BackupChoice { backup, zxid, source_end, notes })
+}
+
+/// Fails if a backup that shares `location` with an archive is newer than that archive's `end`, as after the archiver has stopped.
+pub(crate) fn check_none_after(location: &Path, end: TxnStamp) -> Result<()> {
+    // An archive must remain restorable with permissions for its own objects only.
+    let Ok(repository) = Repository::open(location, None) else { return Ok(()) };
+    // A backup records its start in whole seconds.
+    let is_newer = |backup: &StoredBackup| backup.manifest.last > end.zxid && backup.manifest.covers(end.time_ms.saturating_sub(1000));
+    let Some(newer) = repository.readable().into_iter().rfind(is_newer) else { return Ok(()) };
+    Err(BackupError::new(format!(
+        "the archive in {} ends at transaction {}, but a backup of {} beside it reaches {}. Give that backup as the source, {}, or add \
+         --to-zxid {} to restore the archive",
+        location.display(),
+        end.zxid,
+        newer.manifest.describe_source(),
+        newer.manifest.last,
+        quoted(&newer.path.to_string_lossy()),
+        end.zxid
+    )))
 }
 
 /// The error for a directory with several sources. It names the backup that would be chosen from each.
 fn several_sources(dir: &Path, sources: &[Vec<StoredBackup>], moment: Moment) -> BackupError {
     let line = |backups: &Vec<StoredBackup>| {
         let index = best(backups, moment).ok().flatten().map_or(backups.len() - 1, |(index, _)| index);
-        let StoredBackup { path, manifest } = &backups[index];
+        let StoredBackup { path, manifest, .. } = &backups[index];
         format!("\n  {}: {}, {}", quoted(&path.to_string_lossy()), manifest.describe_source(), manifest.range())
     };
     BackupError::new(format!(
@@ -104,34 +122,21 @@ fn check_dates(backups: &[StoredBackup], zxid: Zxid, time_ms: i64) -> Result<()>
     let is_backdated = |later: &TxnStamp| ClockStep::between(end(chosen), later.time_ms).is_some_and(|step| step.repeats(time_ms));
     let rival = backups[1..].iter().map(end).rfind(is_backdated).filter(|rival| rival.zxid != zxid);
     let Some(rival) = rival else { return Ok(()) };
-    let own = TxnStamp { zxid, time_ms: chosen.time_of(zxid).unwrap_or(end(chosen).time_ms) };
+    let own = TxnStamp { zxid, time_ms: chosen.time_of(zxid)?.unwrap_or(end(chosen).time_ms) };
     require_one(time_ms, &[own, rival].map(TimeCandidate::After)).map_err(BackupError::Other)
 }
 
 /// Returns the readable backups, oldest first, and a note for each unreadable backup.
-fn candidates(path: &Path, moment: Moment) -> Result<(Vec<StoredBackup>, Vec<String>)> {
-    if path.join(manifest::NAME).exists() {
-        return Ok((vec![StoredBackup::read(path)?], Vec::new()));
-    }
-    let paths = list(path)?;
-    if paths.is_empty() {
-        let hint = if path.join("version-2").exists() {
-            format!(
-                "it is a copy of a data directory. `paddock backup --data-dir {} FOLDER` makes a backup of it",
-                quoted(&path.to_string_lossy())
-            )
-        } else {
-            "give a directory that `paddock backup` or `paddock archive` has written".to_owned()
-        };
-        return Err(BackupError::new(format!("{} is not a backup, and holds none: {hint}", path.display())));
-    }
+fn candidates(repository: &Repository, moment: Moment) -> Result<(Vec<StoredBackup>, Vec<String>)> {
+    repository.require_backup()?;
     let mut backups = Vec::new();
-    let mut notes = Vec::new();
+    let mut notes = repository.unfinished_notes();
     // An unreadable backup has no known sequence number, so it also counts as the newest if its name has a later time than the newest's.
-    let may_be_newest = |path: &PathBuf| paths.last().is_some_and(|last| last == path || time_in_name(path) > time_in_name(last));
-    for path in &paths {
-        match StoredBackup::read(path) {
-            Ok(backup) => backups.push(backup),
+    let newest = repository.backups.last().map(|backup| &backup.path);
+    let may_be_newest = |path: &Path| newest.is_some_and(|last| last == path || time_in_name(path) > time_in_name(last));
+    for ListedBackup { path, stored } in &repository.backups {
+        match stored {
+            Ok(backup) => backups.push(backup.clone()),
             Err(error) if moment == Moment::End && may_be_newest(path) => {
                 return Err(BackupError::new(format!(
                     "the newest backup cannot be used: {error}. Check that it is complete and that this user may read it, or give the \
@@ -154,7 +159,7 @@ fn best(backups: &[StoredBackup], moment: Moment) -> Result<Option<(usize, Zxid)
             Ok(Some(BackupReach::Exact(zxid))) => return Ok(Some((index, zxid))),
             Ok(Some(BackupReach::Earlier { written_ms, zxid })) => closest = closest.max(Some((written_ms, zxid, index))),
             Ok(Some(BackupReach::Ambiguous(why))) => return Err(BackupError::Other(why)),
-            Err(error) if closest.is_none() => return Err(error),
+            Err(error) if closest.is_none() || matches!(error, BackupError::Unavailable(_)) => return Err(error),
             Ok(None) | Err(_) => {}
         }
     }
@@ -184,14 +189,15 @@ fn reach(backup: &StoredBackup, moment: Moment) -> Result<Option<BackupReach>> {
         Moment::Time(time_ms) if !manifest.covers(time_ms) => return Ok(None),
         _ => {}
     }
-    let (logged, next, candidates) = around(&backup.log_dir(), moment)?;
+    let files = backup.files(FileSelection::Logs)?;
+    let (logged, next, candidates) = around(&files.log_dir(), moment)?;
     if let Moment::Time(time_ms) = moment
         && let Err(why) = require_one(time_ms, &candidates)
     {
         return Ok(Some(BackupReach::Ambiguous(why)));
     }
     let last = logged.unwrap_or_default().max(manifest.first);
-    let earlier = |zxid| BackupReach::Earlier { written_ms: backup.time_of(last), zxid };
+    let earlier = |zxid| BackupReach::Earlier { written_ms: backup.time_of(last).ok().flatten(), zxid };
     Ok(match moment {
         Moment::Before(zxid) => (next == Some(zxid)).then_some(BackupReach::Exact(last)),
         Moment::Zxid(zxid) if zxid == last => Some(BackupReach::Exact(zxid)),

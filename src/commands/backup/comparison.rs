@@ -6,7 +6,8 @@
 //!
 //! `Diverged` must rest on a fact that one history cannot produce. A false verdict that recurs would make retention keep every backup.
 
-use super::lost_writes::{StoredBackup, skips_epochs};
+use super::lost_writes::skips_epochs;
+use super::stored::{FileSelection, StoredBackup};
 use crate::commands::outcome::{BackupError, Result};
 use crate::ids::Zxid;
 use crate::proto::path::is_within;
@@ -34,7 +35,7 @@ pub(super) fn may_continue(earlier: &StoredBackup, later: &StoredBackup) -> bool
 /// Compares two backups, in either order. Unless their logs decide, it reads both snapshots as streams.
 pub(super) fn compare(one: &StoredBackup, other: &StoredBackup) -> Result<Kinship> {
     let [lower, higher] = if one.manifest.last <= other.manifest.last { [one, other] } else { [other, one] };
-    if let Some(kinship) = compare_logs(lower, higher) {
+    if let Some(kinship) = compare_logs(lower, higher)? {
         return Ok(kinship);
     }
     let is_fuzzy = lower.manifest.is_fuzzy() || higher.manifest.is_fuzzy();
@@ -54,13 +55,13 @@ pub(super) fn compare(one: &StoredBackup, other: &StoredBackup) -> Result<Kinshi
 }
 
 /// Looks for the last txn of `lower` in the log of `higher`. Returns `None` if the logs do not decide.
-pub(super) fn compare_logs(lower: &StoredBackup, higher: &StoredBackup) -> Option<Kinship> {
+pub(super) fn compare_logs(lower: &StoredBackup, higher: &StoredBackup) -> Result<Option<Kinship>> {
     let last = lower.manifest.last;
     if higher.manifest.first >= last || last.counter() == 0 {
-        return None;
+        return Ok(None);
     }
-    let Some(time_ms) = higher.time_of(last) else { return Some(Kinship::Diverged) };
-    Some(if lower.time_of(last)? == time_ms { Kinship::Shared } else { Kinship::Diverged })
+    let Some(time_ms) = higher.time_of(last)? else { return Ok(Some(Kinship::Diverged)) };
+    Ok(lower.time_of(last)?.map(|own_ms| if own_ms == time_ms { Kinship::Shared } else { Kinship::Diverged }))
 }
 
 /// A txn's zxid and timestamp.
@@ -86,9 +87,10 @@ struct TreeSurvey {
 
 impl TreeSurvey {
     fn read(&mut self, backup: &StoredBackup) -> Result<()> {
-        let dir = backup.log_dir();
+        let files = backup.files(FileSelection::LastSnapshot)?;
+        let dir = files.log_dir();
         let snapshot = list_snapshots(&RealFileSystem, &dir)?.into_iter().find(|snapshot| snapshot.zxid == backup.manifest.last);
-        let snapshot = snapshot.ok_or_else(|| BackupError::new(format!("{} lacks its last snapshot", dir.display())))?;
+        let snapshot = snapshot.ok_or_else(|| BackupError::new(format!("{} lacks its last snapshot", backup.path.display())))?;
         read_snapshot(&RealFileSystem, &dir.join(&snapshot.name), snapshot.compression, self)?;
         Ok(())
     }

@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::statvfs;
 
-use super::lost_writes::{KEEP_NAME, LossEvidence, StoredBackup};
+use super::lost_writes::KEEP_NAME;
 use super::manifest::{self, Manifest};
-use super::series::by_source;
+use super::repository::ListedBackup;
+use super::stored::StoredBackup;
 use crate::commands::outcome::{BackupError, Result};
 use crate::console::guarded;
 use crate::console::identity;
@@ -19,7 +20,7 @@ use crate::storage::{File as Lock, FileSystem, RealFileSystem, RecoveryOptions};
 use crate::times;
 
 /// First part of the name of a backup.
-const PREFIX: &str = "backup-";
+pub(super) const PREFIX: &str = "backup-";
 /// A number that was raised above an existing backup's number is at most this much higher, because each backup adds only 1.
 const RELATED_SEQUENCES_MAX: i64 = 1_000_000;
 /// A backup that is being written.
@@ -67,13 +68,6 @@ impl BackupDirectory {
         Ok(directory)
     }
 
-    /// The sequence number of a new backup: its start time in milliseconds, raised above the numbers of all existing backups. A plain count
-    /// would misorder backups that are collected from several directories, and could not be compared with backups that have no number.
-    pub(crate) fn next_sequence(&self, started_ms: i64) -> Result<i64> {
-        let readable = list(&self.path)?.into_iter().map(BackupPosition::of).filter(|backup| backup.last.is_some());
-        Ok(readable.map(|backup| backup.sequence.saturating_add(1)).fold(started_ms, i64::max))
-    }
-
     pub(crate) fn begin(&self) -> Result<Partial> {
         let partial =
             Partial { dir: self.path.clone(), path: self.path.join(PARTIAL), is_finished: false, is_of_server: self.is_of_server };
@@ -88,58 +82,19 @@ impl BackupDirectory {
         as_writer(self.is_of_server, work)
     }
 
-    /// The backups with a readable manifest, oldest first.
-    pub(super) fn readable(&self) -> Result<Vec<StoredBackup>> {
-        Ok(list(&self.path)?.iter().filter_map(|path| StoredBackup::read(path).ok()).collect())
+    /// Removes a backup in such a way that an interruption leaves no part of it under its name.
+    pub(super) fn remove_backup(&self, backup: &Path) -> Result<()> {
+        let removed = self.path.join(REMOVED);
+        guarded::rename(backup, &removed).map_err(|error| BackupError::io("remove", backup, &error))?;
+        remove(&removed)
     }
+}
 
-    /// Removes all but the newest `count` backups of the source of `newest`. Never removes `newest`, a renamed or unreadable backup, or a
-    /// backup that may hold lost writes. Returns the removed backups, and notes on the backups that were kept in addition.
-    pub(crate) fn keep(&self, count: Option<u32>, newest: &Path) -> Result<(Vec<PathBuf>, Vec<String>)> {
-        let Some(count) = count else { return Ok(Default::default()) };
-        let mut notes = Vec::new();
-        let mut backups = Vec::new();
-        for path in list(&self.path)?.iter().filter(|path| *path != newest && time_in_name(path).is_some()) {
-            match StoredBackup::read(path) {
-                Ok(backup) => backups.push(backup),
-                Err(error) => notes.push(format!("{} is not removed, since its content is unknown ({error})", path.display())),
-            }
-        }
-        backups.push(StoredBackup::read(newest)?);
-        // Another source may have a longer retention, so only its own job removes its backups.
-        let backups = by_source(backups).pop().unwrap_or_default();
-        let mut old = Vec::new();
-        for (index, backup) in backups.iter().enumerate().take(backups.len().saturating_sub(count.max(1) as usize)) {
-            let path = &backup.path;
-            let evidence = match backup.thorough_loss_evidence(&backups[index + 1..]) {
-                Ok(evidence) => evidence,
-                Err(error) => {
-                    notes.push(format!("{} is not removed, since it cannot be compared with the next backup ({error})", path.display()));
-                    continue;
-                }
-            };
-            let Some(evidence) = evidence else {
-                let neighbours = &backups[index.saturating_sub(1)..=index + 1];
-                match neighbours.iter().zip(&neighbours[1..]).find_map(|(earlier, later)| earlier.order_note(later)) {
-                    Some(why) => notes.push(format!("{} is not removed, since {why}. Remove it once you do not need it", path.display())),
-                    None => old.push(path.clone()),
-                }
-                continue;
-            };
-            let marker = path.join(KEEP_NAME);
-            if matches!(evidence, LossEvidence::LowerZxids | LossEvidence::OtherTxns) {
-                let created = guarded::create_new(&marker, 0o666).and_then(|_| RealFileSystem.sync_dir(path));
-                created.map_err(|error| BackupError::io("create", &marker, &error))?;
-            }
-            notes.push(format!("{} is not removed, since it {}. Remove it once you do not need them", path.display(), evidence.describe()));
-        }
-        for path in &old {
-            let removed = self.path.join(REMOVED);
-            guarded::rename(path, &removed).map_err(|error| BackupError::io("remove", path, &error))?;
-            remove(&removed)?;
-        }
-        Ok((old, notes))
-    }
+/// Adds the file [`KEEP_NAME`] to a backup.
+pub(super) fn mark(backup: &Path) -> Result<()> {
+    let marker = backup.join(KEEP_NAME);
+    let created = guarded::create_new(&marker, 0o666).and_then(|_| RealFileSystem.sync_dir(backup));
+    created.map_err(|error| BackupError::io("create", &marker, &error))
 }
 
 fn as_writer<T>(is_of_server: bool, work: impl FnOnce() -> T) -> T {
@@ -154,7 +109,6 @@ pub(crate) fn time_in_name(backup: &Path) -> Option<i64> {
 
 /// What decides a backup's place in its directory.
 struct BackupPosition {
-    path: PathBuf,
     /// The sequence number, or else the start time.
     sequence: i64,
     started_ms: Option<i64>,
@@ -163,11 +117,11 @@ struct BackupPosition {
 }
 
 impl BackupPosition {
-    fn of(path: PathBuf) -> Self {
-        let manifest = Manifest::read(&path).ok();
-        let started_ms = time_in_name(&path).or_else(|| manifest.as_ref()?.started_ms());
-        let sequence = manifest.as_ref().and_then(|manifest| manifest.sequence).or(started_ms).unwrap_or(i64::MAX);
-        Self { path, sequence, started_ms, last: manifest.map(|manifest| manifest.last) }
+    fn of(backup: &ListedBackup) -> Self {
+        let manifest = backup.stored.as_ref().ok().map(|stored| &stored.manifest);
+        let started_ms = time_in_name(&backup.path).or_else(|| manifest?.started_ms());
+        let sequence = manifest.and_then(|manifest| manifest.sequence).or(started_ms).unwrap_or(i64::MAX);
+        Self { sequence, started_ms, last: manifest.map(|manifest| manifest.last) }
     }
 
     /// Whether this backup is newer than `other`, although its number is much lower. A wrong clock leaves a directory's numbers in the
@@ -178,27 +132,42 @@ impl BackupPosition {
     }
 }
 
+pub(super) fn sequence_of(backup: &ListedBackup) -> i64 {
+    BackupPosition::of(backup).sequence
+}
+
+/// Sorts backups, oldest first.
+pub(super) fn in_order(mut backups: Vec<ListedBackup>) -> Vec<ListedBackup> {
+    let positions: Vec<_> = backups.iter().map(BackupPosition::of).collect();
+    backups.sort_by_cached_key(|backup| {
+        let own = BackupPosition::of(backup);
+        let overtaken = positions.iter().filter(|other| own.overtakes(other)).map(|other| other.sequence).max();
+        // The length orders the numbered backups of one second.
+        (overtaken.unwrap_or(own.sequence), overtaken.map(|_| own.sequence), backup.path.as_os_str().len(), backup.path.clone())
+    });
+    backups
+}
+
 /// The parent directory of `backup`, if `paddock backup` manages it.
 pub(crate) fn containing(backup: &Path) -> Option<&Path> {
     backup.parent().filter(|dir| dir.join(LOCK).exists())
 }
 
-/// The backups in a directory, oldest first. Includes incomplete copies, and backups that this user cannot read.
-pub(crate) fn list(dir: &Path) -> Result<Vec<PathBuf>> {
+/// The paths of the backups in a directory, oldest first.
+pub(super) fn list(dir: &Path) -> Result<Vec<PathBuf>> {
+    Ok(in_order(read_all(dir)?).into_iter().map(|backup| backup.path).collect())
+}
+
+/// The backups in a directory, in any order. Includes incomplete copies, and backups that this user cannot read.
+pub(super) fn read_all(dir: &Path) -> Result<Vec<ListedBackup>> {
     let entries = fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let entries = entries.map_err(|error| BackupError::io("list", dir, &error))?;
     let is_backup = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         (name.starts_with(PREFIX) && path.join(manifest::NAME).exists()) || (time_in_name(path).is_some() && !path.is_file())
     };
-    let found: Vec<_> = entries.into_iter().map(|entry| entry.path()).filter(is_backup).map(BackupPosition::of).collect();
-    let mut sorted = Vec::from_iter(&found);
-    sorted.sort_by_cached_key(|&backup| {
-        let overtaken = found.iter().filter(|other| backup.overtakes(other)).map(|other| other.sequence).max();
-        // The length orders the numbered backups of one second.
-        (overtaken.unwrap_or(backup.sequence), overtaken.map(|_| backup.sequence), backup.path.as_os_str().len(), &backup.path)
-    });
-    Ok(sorted.into_iter().map(|backup| backup.path.clone()).collect())
+    let paths = entries.into_iter().map(|entry| entry.path()).filter(is_backup);
+    Ok(paths.map(|path| ListedBackup::new(path.clone(), StoredBackup::read(&path))).collect())
 }
 
 pub(crate) fn remove(path: &Path) -> Result<()> {
@@ -260,9 +229,8 @@ impl Partial {
     /// Adds the manifest, makes everything durable, and gives the backup its name.
     pub(crate) fn finish(mut self, manifest: &Manifest, started_ms: i64) -> Result<PathBuf> {
         remove(&self.path.join("received"))?;
-        let text = format!("{:#}\n", manifest.to_json());
         let path = self.path.join(manifest::NAME);
-        guarded::write(&path, text).map_err(|error| BackupError::io("write", &path, &error))?;
+        guarded::write(&path, manifest.to_text()).map_err(|error| BackupError::io("write", &path, &error))?;
         sync(&self.path)?;
         let path = self.free_name(started_ms)?;
         guarded::rename(&self.path, &path).map_err(|error| BackupError::io("rename", &self.path, &error))?;

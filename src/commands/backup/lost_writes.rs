@@ -3,14 +3,10 @@
 //! A higher zxid does not prove that a state includes an earlier state. Wiping the data lowers zxids only for a while, and a restore or a
 //! recovery raises them, because it skips epochs.
 
-use std::path::{Path, PathBuf};
-
 use super::comparison::{Kinship, compare, compare_logs};
-use super::manifest::Manifest;
+use super::stored::StoredBackup;
 use crate::commands::outcome::Result;
 use crate::ids::Zxid;
-use crate::storage::directory::VERSION_DIR;
-use crate::storage::{RealFileSystem, read_txn, txn_time_ms};
 use crate::zab::data_loss::suggests_loss;
 
 /// An empty file in a backup. It records that a later backup had lower zxids or other txns, because retention eventually removes that evidence.
@@ -19,12 +15,6 @@ pub(crate) const KEEP_NAME: &str = "keep";
 /// Whether a restore or a recovery may lie between two zxids.
 pub(crate) fn skips_epochs(earlier: Zxid, later: Zxid) -> bool {
     suggests_loss(earlier.epoch(), later.epoch())
-}
-
-/// A backup with a readable manifest.
-pub(crate) struct StoredBackup {
-    pub(crate) path: PathBuf,
-    pub(crate) manifest: Manifest,
 }
 
 /// Why the later backups may lack some writes of a backup.
@@ -54,24 +44,11 @@ impl LossEvidence {
 }
 
 impl StoredBackup {
-    pub(crate) fn read(path: &Path) -> Result<Self> {
-        Ok(Self { path: path.to_path_buf(), manifest: Manifest::read(path)? })
-    }
-
-    pub(crate) fn log_dir(&self) -> PathBuf {
-        self.path.join(VERSION_DIR)
-    }
-
-    /// When a txn was written, if the backup's log has it.
-    pub(crate) fn time_of(&self, zxid: Zxid) -> Option<i64> {
-        read_txn(&RealFileSystem, &self.log_dir(), zxid).map(|payload| txn_time_ms(&payload))
-    }
-
     /// Compares this backup with the `later` backups of its source, oldest first, without reading a snapshot. Returns `None` if they seem
     /// to continue its history, or if there are none.
     pub(crate) fn loss_evidence(&self, later: &[Self]) -> Option<LossEvidence> {
         let own = &self.manifest;
-        if self.path.join(KEEP_NAME).exists() {
+        if self.is_marked {
             return Some(LossEvidence::Marked);
         }
         if later.is_empty() || self.is_repeated_in(later) {
@@ -84,7 +61,10 @@ impl StoredBackup {
             None => Some(LossEvidence::Lag),
             Some(next) if next.manifest.last <= own.last => Some(LossEvidence::LowerZxids),
             Some(next) if skips_epochs(own.last, next.manifest.last) => Some(LossEvidence::SkippedEpochs),
-            Some(next) => (has_diverged || compare_logs(self, next) == Some(Kinship::Diverged)).then_some(LossEvidence::OtherTxns),
+            Some(_) if has_diverged => Some(LossEvidence::OtherTxns),
+            // This would download the log of every backup in a bucket. `diverges_from` records what each upload's comparison has found.
+            Some(_) if self.bucket.is_some() => None,
+            Some(next) => matches!(compare_logs(self, next), Ok(Some(Kinship::Diverged))).then_some(LossEvidence::OtherTxns),
         }
     }
 
@@ -109,7 +89,7 @@ impl StoredBackup {
         let is_older_state = |other: &Self| {
             // Timestamps are no evidence if the dates of the two backups show that a clock was wrong.
             let are_dates_in_order = own.started_ms() <= other.manifest.started_ms();
-            are_dates_in_order && other.time_of(other.manifest.last).is_some_and(|ms| own.follows(ms))
+            are_dates_in_order && other.time_of(other.manifest.last).ok().flatten().is_some_and(|ms| own.follows(ms))
         };
         later.iter().find(|other| other.manifest.last >= own.last || !(other.manifest.may_lack_writes || is_older_state(other)))
     }

@@ -69,11 +69,36 @@ impl SavedEpochs {
 
 /// A file of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Entry {
+pub(super) struct FileEntry {
     /// The file's path within the backup.
-    name: String,
-    bytes: u64,
+    pub(super) name: String,
+    pub(super) bytes: u64,
     sha256: String,
+}
+
+impl FileEntry {
+    /// The name within `version-2`. A manifest must not make a download write anywhere else.
+    pub(super) fn file_name(&self, backup: &Path) -> Result<&str> {
+        let name = self.name.strip_prefix("version-2/").filter(|name| Path::new(name).file_name().is_some_and(|last| last == *name));
+        name.ok_or_else(|| modified(backup, NAME, "names a file outside version-2"))
+    }
+
+    /// Checks that `copy` has the content of this file of `backup`.
+    pub(super) fn check(&self, backup: &Path, copy: &Path) -> Result<()> {
+        let (bytes, sha256) = checksum(copy).map_err(|error| BackupError::io("read", copy, &error))?;
+        self.compare(backup, &Self { name: self.name.clone(), bytes, sha256 })
+    }
+
+    fn compare(&self, backup: &Path, found: &Self) -> Result<()> {
+        if found.bytes != self.bytes {
+            return Err(modified(backup, &self.name, &format!("has {} bytes instead of {}", found.bytes, self.bytes)));
+        }
+        if found == self { Ok(()) } else { Err(modified(backup, &self.name, "has a checksum mismatch")) }
+    }
+}
+
+fn modified(backup: &Path, name: &str, what: &str) -> BackupError {
+    BackupError::new(format!("{} {what}: the backup is corrupt or was modified. Restore another backup", backup.join(name).display()))
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -91,7 +116,7 @@ pub(crate) struct Manifest {
     pub(crate) source: String,
     pub(crate) started: String,
     finished: String,
-    /// Orders the backups of a directory (`BackupDirectory::next_sequence`). Versions up to 0.7.0 write none.
+    /// Orders the backups of a directory (`BackupTarget::next_sequence`). Versions up to 0.7.0 write none.
     #[serde(default)]
     pub(crate) sequence: Option<i64>,
     /// Versions up to 0.9.0 neither write nor read this field and the next three.
@@ -104,7 +129,7 @@ pub(crate) struct Manifest {
     pub(super) may_lack_writes: bool,
     #[serde(default)]
     is_fuzzy: Option<bool>,
-    files: Vec<Entry>,
+    pub(super) files: Vec<FileEntry>,
 }
 
 impl Manifest {
@@ -153,8 +178,13 @@ impl Manifest {
     pub(crate) fn read(backup: &Path) -> Result<Self> {
         let path = backup.join(NAME);
         let text = guarded::read_to_string(&path).map_err(|error| BackupError::io("read", &path, &error))?;
+        Self::parse(backup, &text)
+    }
+
+    pub(super) fn parse(backup: &Path, text: &str) -> Result<Self> {
+        let path = backup.join(NAME);
         let corrupt = |why: &str| BackupError::new(format!("{} is corrupt: {why}. Restore another backup", path.display()));
-        let value: Value = serde_json::from_str(&text).map_err(|error| corrupt(&error.to_string()))?;
+        let value: Value = serde_json::from_str(text).map_err(|error| corrupt(&error.to_string()))?;
         match FormatVersion::of(&value) {
             Some(FORMAT) => {}
             Some(format) if format > FORMAT => {
@@ -173,6 +203,10 @@ impl Manifest {
         json["format"] = FORMAT.into();
         json["program"] = concat!("paddock ", env!("CARGO_PKG_VERSION")).into();
         json
+    }
+
+    pub(super) fn to_text(&self) -> String {
+        format!("{:#}\n", self.to_json())
     }
 
     pub(crate) fn started_ms(&self) -> Option<i64> {
@@ -205,7 +239,7 @@ impl Manifest {
 
     /// Returns a one-line summary of the backup.
     pub(crate) fn describe(&self) -> String {
-        let bytes: u64 = self.files.iter().map(|file| file.bytes).sum();
+        let bytes: u64 = self.files.iter().map(|file| file.bytes).fold(0, u64::saturating_add);
         let Self { first, last, znodes, .. } = self;
         let since = if first < last { format!(", can be restored to any transaction from {first} on") } else { String::new() };
         format!("up to transaction {last}, {znodes} znodes, {bytes} bytes{since}")
@@ -220,31 +254,19 @@ impl Manifest {
     /// Checks that every file is there and unchanged, and that there is no other.
     pub(crate) fn check_files(&self, backup: &Path) -> Result<()> {
         let found = entries(backup)?;
-        let refuse = |name: &str, what: &str| {
-            Err(BackupError::new(format!(
-                "{} {what}: the backup is corrupt or was modified. Restore another backup",
-                backup.join(name).display()
-            )))
-        };
         for expected in &self.files {
-            match found.iter().find(|entry| entry.name == expected.name) {
-                None => return refuse(&expected.name, "is missing"),
-                Some(entry) if entry.bytes != expected.bytes => {
-                    return refuse(&expected.name, &format!("has {} bytes instead of {}", entry.bytes, expected.bytes));
-                }
-                Some(entry) if entry != expected => return refuse(&expected.name, "has a checksum mismatch"),
-                Some(_) => {}
-            }
+            let entry = found.iter().find(|entry| entry.name == expected.name);
+            expected.compare(backup, entry.ok_or_else(|| modified(backup, &expected.name, "is missing"))?)?;
         }
         match found.iter().find(|entry| self.files.iter().all(|expected| expected.name != entry.name)) {
-            Some(entry) => refuse(&entry.name, "does not belong to the backup (a server may have run in this directory)"),
+            Some(entry) => Err(modified(backup, &entry.name, "does not belong to the backup (a server may have run in this directory)")),
             None => Ok(()),
         }
     }
 }
 
 /// The files of `version-2` in a backup, by name.
-fn entries(backup: &Path) -> Result<Vec<Entry>> {
+fn entries(backup: &Path) -> Result<Vec<FileEntry>> {
     const DIR: &str = "version-2";
     let dir = backup.join(DIR);
     let list =
@@ -253,7 +275,7 @@ fn entries(backup: &Path) -> Result<Vec<Entry>> {
     for file in list {
         let path = file.path();
         let (bytes, sha256) = checksum(&path).map_err(|error| BackupError::io("read", &path, &error))?;
-        entries.push(Entry { name: format!("{DIR}/{}", file.file_name().to_string_lossy()), bytes, sha256 });
+        entries.push(FileEntry { name: format!("{DIR}/{}", file.file_name().to_string_lossy()), bytes, sha256 });
     }
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(entries)

@@ -4,20 +4,28 @@
 //! the result back as a start of the server would, and compares. `directory` gives the backup its name when everything is durable, and
 //! `manifest` lists its files with their checksums. `log_copy` adds an older snapshot and the log since then, so that `restore` can also
 //! go back to any transaction in between. `replay` rebuilds such a state in bounded memory. `series` sorts the backups of a directory by
-//! their source, from their `names` and a `comparison` of their data.
+//! their source, from their `names` and a `comparison` of their data. `target` uploads the result to a `bucket` and applies `--keep`.
+//! Readers open a `repository`, which hides where a `stored` backup is.
 
 pub(super) mod args;
+mod bucket;
 pub(super) mod choice;
 mod comparison;
 pub(super) mod directory;
+pub(super) mod history;
 pub(super) mod large_snapshot;
 pub(super) mod lost_writes;
 pub(super) mod manifest;
 mod names;
+pub(super) mod remote;
 pub(super) mod replay;
+mod report;
+pub(super) mod repository;
 mod series;
 pub(super) mod sources;
 pub(super) mod state;
+pub(super) mod stored;
+mod target;
 #[cfg(test)]
 pub(super) mod tests;
 
@@ -25,13 +33,15 @@ use std::path::Path;
 use std::process::ExitCode;
 
 pub(crate) use args::Arguments;
-use args::BackupSource;
-use directory::{BackupDirectory, Partial};
-use lost_writes::StoredBackup;
+use args::{BackupCommand, BackupSource};
+use directory::Partial;
 use manifest::{Manifest, SavedEpochs};
 use names::SourceNames;
+use repository::Repository;
 use rustix::fs::Mode;
 use state::{LoadedState, StateSummary};
+use stored::StoredBackup;
+use target::{BackupTarget, Pruning};
 
 use crate::client::target::Usage;
 use crate::commands::outcome::{BackupError, BackupReport, Result, finish};
@@ -65,13 +75,17 @@ pub(crate) struct SourceDetails {
     notes: Vec<String>,
 }
 
-/// Makes a backup and prints where it is. Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 written from a stopped member.
+/// Makes, lists or verifies backups. Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 written from a stopped member.
 pub fn run(arguments: &Arguments) -> ExitCode {
     // Znode data often contains secrets, so only the owner may read the backup.
     rustix::process::umask(Mode::from_raw_mode(0o077));
-    match take(arguments) {
-        Ok((report, status)) => report.print(arguments.json, status),
-        Err(error) => finish(Err(error), arguments.json),
+    match &arguments.command {
+        Some(BackupCommand::List(place)) => finish(report::list(&place.dir, now_ms()), place.json),
+        Some(BackupCommand::Verify { place, max_age }) => finish(report::verify(&place.dir, *max_age, now_ms()), place.json),
+        None => match take(arguments) {
+            Ok((report, status)) => report.print(arguments.json, status),
+            Err(error) => finish(Err(error), arguments.json),
+        },
     }
 }
 
@@ -82,10 +96,12 @@ fn has_pending_loss(snap_dir: &Path, last: crate::ids::Zxid) -> bool {
 }
 
 fn take(arguments: &Arguments) -> Result<(BackupReport, ExitCode)> {
+    let location = arguments.location()?;
     let source = arguments.source()?;
     let started_ms = now_ms();
-    let dir = BackupDirectory::open(&arguments.dir)?;
-    let sequence = console::identity::as_caller(|| dir.next_sequence(started_ms))?;
+    let target = BackupTarget::open(location)?;
+    let dir = &target.dir;
+    let sequence = target.next_sequence(started_ms);
     let partial = dir.begin()?;
     console::status(format_args!("reading {source}"));
     let mut origin = match &source {
@@ -124,20 +140,27 @@ fn take(arguments: &Arguments) -> Result<(BackupReport, ExitCode)> {
     manifest.set_completeness(origin.completeness);
     console::status("comparing with the earlier backups");
     let is_stopped = origin.completeness == Completeness::Stopped;
-    let new = StoredBackup { path: partial.path().to_owned(), manifest };
-    let (manifest, note) = console::identity::as_caller(|| identify(new, origin.names, is_stopped, &dir))?;
+    let new = StoredBackup::local(partial.path(), manifest);
+    let (manifest, note) = console::identity::as_caller(|| identify(new, origin.names, is_stopped, &target.existing));
     origin.notes.extend(note);
-    let path = dir.write(|| partial.finish(&manifest, started_ms))?;
+    let new = StoredBackup::local(&dir.write(|| partial.finish(&manifest, started_ms))?, manifest.clone());
+    let path = console::identity::as_caller(|| target.publish(&new))?;
     let is_rejected = is_stopped && !arguments.accept_stale;
     origin.notes.extend(is_rejected.then(|| stopped_member_note(&path)));
-    let (removed, kept) = console::identity::as_caller(|| dir.keep(arguments.keep.filter(|_| !is_rejected), &path))?;
-    origin.notes.extend(kept);
+    let pruning = arguments.keep.filter(|_| !is_rejected).map(|count| console::identity::as_caller(|| target.keep(count, new)));
+    let Pruning { removed, notes } = pruning.transpose().map_err(|error| keep_failure(&path, &error))?.unwrap_or_default();
+    origin.notes.extend(notes);
     let mut text = format!("{}: {}\n", path.display(), manifest.describe());
     text.extend(removed.iter().map(|path| format!("{}: removed, an older backup\n", path.display())));
     let mut json = manifest.to_json();
     json["path"] = path.display().to_string().into();
+    json["removed"] = removed.iter().map(|path| path.display().to_string()).collect();
     let status = if is_rejected { ExitCode::from(STOPPED_MEMBER) } else { ExitCode::SUCCESS };
     Ok((BackupReport { text, json, notes: origin.notes }, status))
+}
+
+fn keep_failure(backup: &Path, error: &BackupError) -> BackupError {
+    BackupError::new(format!("{} is complete, but --keep has failed: {error}", backup.display()))
 }
 
 fn stopped_member_note(backup: &Path) -> String {
@@ -149,13 +172,13 @@ fn stopped_member_note(backup: &Path) -> String {
 }
 
 /// Completes the manifest of a `new` backup with its source. Also returns a note if that source is new to a directory with other backups.
-fn identify(new: StoredBackup, names: SourceNames, is_stopped: bool, dir: &BackupDirectory) -> Result<(Manifest, Option<String>)> {
-    let mut backups = dir.readable()?;
+fn identify(new: StoredBackup, names: SourceNames, is_stopped: bool, existing: &Repository) -> (Manifest, Option<String>) {
+    let mut backups = existing.readable();
     let series = series::join(&new, &names, is_stopped, &backups);
     let mut manifest = new.manifest;
     manifest.series = Some(series);
     manifest.origin = Some(names);
-    backups.push(StoredBackup { path: new.path, manifest: manifest.clone() });
+    backups.push(StoredBackup::local(&new.path, manifest.clone()));
     let note = match &series::by_source(backups)[..] {
         [.., other, own] if own.len() == 1 => other.last().map(|other| {
             format!(
@@ -167,7 +190,7 @@ fn identify(new: StoredBackup, names: SourceNames, is_stopped: bool, dir: &Backu
         }),
         _ => None,
     };
-    Ok((manifest, note))
+    (manifest, note)
 }
 
 /// Reads the backup as a start of the server would, and compares it with the state that was written.

@@ -10,8 +10,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::comparison::{Kinship, compare, may_continue};
-use super::lost_writes::{StoredBackup, skips_epochs};
+use super::lost_writes::skips_epochs;
 use super::names::SourceNames;
+use super::stored::StoredBackup;
 
 /// How many backups of a series are searched for the history that a new backup continues. Each comparison reads two snapshots.
 const SEARCHED_MAX: usize = 64;

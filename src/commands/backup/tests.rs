@@ -1,5 +1,6 @@
 //! Backups and restores of small databases on a real disk.
 
+mod report_tests;
 mod source_tests;
 
 use std::fs;
@@ -74,7 +75,8 @@ impl Place {
 
     fn back_up(&self, keep: Option<u32>) -> Result<BackupReport> {
         back_up(&Arguments {
-            dir: self.path("backups"),
+            command: None,
+            dir: Some(self.path("backups")),
             config: None,
             data_dir: Some(self.path("data")),
             data_log_dir: None,
@@ -483,7 +485,7 @@ fn a_state_that_differs_from_the_manifest_is_not_restored() {
 #[test]
 fn a_backup_that_reads_back_differently_fails_verification() {
     let place = Place::new(3);
-    let partial = super::BackupDirectory::open(&place.path("backups")).and_then(|dir| dir.begin()).expect("writable");
+    let partial = super::directory::BackupDirectory::open(&place.path("backups")).and_then(|dir| dir.begin()).expect("writable");
     fs::write(partial.options().snap_dir.join("snapshot.3"), snapshot(3, false)).expect("writable");
     let summary = place.summary("data");
     assert_eq!(super::verify(&partial, &summary).ok(), Some(summary));

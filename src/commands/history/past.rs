@@ -11,16 +11,14 @@ use crate::client::admin_server::Address;
 use crate::client::connect_args::SessionArguments;
 use crate::commands::archive::Archive;
 use crate::commands::backup::args::DataPaths;
-use crate::commands::backup::choice::{BackupChoice, choose};
-use crate::commands::backup::directory::list;
-use crate::commands::backup::manifest;
+use crate::commands::backup::history::BackupHistory;
 use crate::commands::locate::feed_members::{FeedFailure, FeedFault};
 use crate::commands::locate::{AdminFailure, explain, first_reachable, named_address};
 use crate::commands::outcome::{BackupError, Result, print_notes};
 use crate::history::records::{ReportRecord, Writers};
 use crate::history::removed::{DeletionId, Removed};
 use crate::history::report::{self, ReportQuery};
-use crate::history::{Files, HistorySource, Moment, ReplayVisitor, Subtree, TxnVisitor, writers};
+use crate::history::{Files, HistorySource, Moment, Subtree, writers};
 use crate::ids::Zxid;
 use crate::storage::RealFileSystem;
 use crate::storage::directory::VERSION_DIR;
@@ -40,41 +38,6 @@ pub(crate) enum Past {
     Local { source: Box<dyn HistorySource>, data_dir: Option<PathBuf> },
     /// A member reads its own history, and responds over HTTP.
     Member(Address),
-}
-
-/// One backup, or a directory of backups.
-struct Backups(PathBuf);
-
-fn files_of(backup: &Path) -> Files {
-    Files::new(&backup.join(VERSION_DIR), &backup.join(VERSION_DIR))
-}
-
-impl HistorySource for Backups {
-    fn rebuild(&mut self, moment: Moment, target: &mut Subtree) -> std::result::Result<Zxid, String> {
-        let BackupChoice { backup, zxid, mut notes, .. } = choose(&self.0, moment).map_err(|error| error.to_string())?;
-        // `history` and `undo` rebuild the states before txns that they have already shown.
-        if !matches!(moment, Moment::Before(_)) {
-            notes.push(format!("reading {}, taken at {}", backup.path.display(), backup.manifest.started));
-            print_notes(&notes);
-        }
-        files_of(&backup.path).rebuild(Moment::Zxid(zxid), target)
-    }
-
-    fn follow(&mut self, first: Zxid, txn: &mut TxnVisitor<'_>) -> std::result::Result<(), String> {
-        let BackupChoice { backup, .. } = choose(&self.0, Moment::Before(first)).map_err(|error| error.to_string())?;
-        files_of(&backup.path).follow(first, txn)
-    }
-
-    fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> std::result::Result<Vec<String>, String> {
-        self.replay_with_gaps(since_ms, &mut |item| item.into_iter().for_each(&mut *txn))
-    }
-
-    fn replay_with_gaps(&mut self, since_ms: Option<i64>, txn: &mut ReplayVisitor<'_>) -> std::result::Result<Vec<String>, String> {
-        let BackupChoice { backup, mut notes, .. } = choose(&self.0, Moment::End).map_err(|error| error.to_string())?;
-        notes.extend(files_of(&backup.path).replay_with_gaps(since_ms, txn)?);
-        notes.extend((backup.path != self.0).then(|| format!("this is the log of the newest backup, {}", backup.path.display())));
-        Ok(notes)
-    }
 }
 
 /// Percent-encodes `text` for use in a URL path.
@@ -139,8 +102,8 @@ impl Past {
         if place.is_file() {
             return Self::of_server(&DataPaths::of_config(place)?);
         }
-        if place.join(manifest::NAME).exists() || !list(place)?.is_empty() {
-            return Ok(Self::Local { source: Box::new(Backups(place.to_path_buf())), data_dir: None });
+        if let Some(backups) = BackupHistory::open(place)? {
+            return Ok(Self::Local { source: Box::new(backups), data_dir: None });
         }
         if place.join(VERSION_DIR).exists() {
             return Self::of_server(&DataPaths::new(place, None));

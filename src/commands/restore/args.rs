@@ -30,8 +30,8 @@ Exit codes: 0 done, 1 failed, 2 wrong arguments.";
 #[command(group = clap::ArgGroup::new("target").required(true).multiple(true).args(["config", "data_dir", "path"]))]
 #[command(mut_arg("server", |arg| arg.value_name("HOST:PORT,…").help("The servers to restore the subtree into")))]
 pub struct RestoreArguments {
-    /// An archive, a backup, or a directory of backups (the newest backup that covers the requested point is used). With --path, it can
-    /// also be a data directory or the URL of a member's AdminServer.
+    /// An archive, a backup, or a directory of backups (the newest backup that covers the requested point is used), on a disk or in an
+    /// object store. With --path, it can also be a data directory or the URL of a member's AdminServer.
     #[arg(value_name = "SOURCE", required_unless_present = "path")]
     pub(crate) backup: Option<PathBuf>,
     /// Restores into the data directories in this zoo.cfg. With --path, restores into that running server, and reads its log if no SOURCE

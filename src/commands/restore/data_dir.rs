@@ -22,10 +22,12 @@ use crate::commands::backup::args::DataPaths;
 use crate::commands::backup::choice::{BackupChoice, choose};
 use crate::commands::backup::directory::{check_free_space, remove, sync};
 use crate::commands::backup::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
-use crate::commands::backup::manifest::{self, Manifest, SavedEpochs};
+use crate::commands::backup::manifest::SavedEpochs;
 use crate::commands::backup::replay::Workspace;
+use crate::commands::backup::repository::Repository;
 use crate::commands::backup::sources::log_copy;
 use crate::commands::backup::state::{self, LoadedState, SnapshotSections, StateSummary};
+use crate::commands::backup::stored::{BackupFiles, StoredBackup};
 use crate::commands::outcome::{BackupError, BackupReport, Result};
 use crate::console;
 use crate::console::guarded;
@@ -38,7 +40,7 @@ use crate::storage::directory::{RESTORE_DIR, VERSION_DIR, noted_log_dir};
 use crate::storage::inventory::Treatment;
 use crate::storage::{
     Compression, FileSystem, IDENTITY_NAME, LOCK_NAME, RealFileSystem, RecoveryOptions, StorageError, first_start, list_logs, loss_record,
-    restore_record, umask_for_copy,
+    restore_record,
 };
 use crate::times::{self, now_ms};
 use crate::zab::{RestoreRecord, TreeDigest};
@@ -56,10 +58,10 @@ pub(super) fn restore(arguments: &RestoreArguments, source: &Path, limit: Moment
     drop(as_caller(|| running_server::exclude(&target))?);
     check_empty(&target)?;
     let workspace = as_caller(|| Workspace::of_restore(&target))?;
-    let RestoreOrigin { backup, state, epochs, of_backup, description, time_ms, has_later_txns, umask, remarks } =
+    let RestoreOrigin { backup, state, epochs, of_backup, description, time_ms, has_later_txns, umask, remarks, files: _files } =
         as_caller(|| match Archive::open(source)? {
             Some(archive) => from_archive(source, &archive, limit, &workspace),
-            None => from_backups(source, limit, &workspace),
+            None => from_backups(&Repository::open(source, target.existing_dir().as_deref())?, limit, &workspace),
         })?;
     let summary = state.summary();
     if arguments.keep_sessions {
@@ -119,23 +121,25 @@ struct RestoreOrigin {
     /// The permission bits that the restored data must not have.
     umask: u32,
     remarks: Vec<String>,
+    /// Keeps downloaded files, to which `state` may refer.
+    files: Option<BackupFiles>,
 }
 
-fn from_backups(source: &Path, limit: Moment, workspace: &Workspace) -> Result<RestoreOrigin> {
+fn from_backups(source: &Repository, limit: Moment, workspace: &Workspace) -> Result<RestoreOrigin> {
     let BackupChoice { backup: stored, zxid, source_end, notes: remarks } = choose(source, limit)?;
     let backup = stored.path.clone();
     let manifest = &stored.manifest;
     console::status(format_args!("checking {}", backup.display()));
-    manifest.check_files(&backup)?;
-    let state = read(&backup, manifest, zxid, workspace)?;
-    let epochs = SavedEpochs::read(&options(&backup).snap_dir)?;
+    let files = stored.checked_files()?;
+    let state = read(&stored, &files.options(), zxid, workspace)?;
+    let epochs = SavedEpochs::read(&files.log_dir())?;
     let of_backup = manifest.last.epoch().max(Epoch(epochs.accepted.max(epochs.current).unwrap_or(0)));
     let description = format!("a backup of {}, taken at {}", manifest.describe_source(), manifest.started);
     // Prefer the txn's time, because a recent backup of a stopped server has an old state.
-    let time_ms = stored.time_of(state.summary().last).or(times::parse(&manifest.started).filter(|_| zxid == manifest.last));
-    let umask = umask_for_copy(&backup.join(manifest::NAME)) | umask_for_copy(&stored.log_dir());
+    let time_ms = stored.time_of(state.summary().last)?.or(times::parse(&manifest.started).filter(|_| zxid == manifest.last));
+    let umask = stored.umask_for_copy();
     let has_later_txns = source_end > state.summary().last;
-    Ok(RestoreOrigin { backup, state, epochs, of_backup, description, time_ms, has_later_txns, umask, remarks })
+    Ok(RestoreOrigin { backup, state, epochs, of_backup, description, time_ms, has_later_txns, umask, remarks, files: Some(files) })
 }
 
 fn from_archive(source: &Path, archive: &Archive, limit: Moment, workspace: &Workspace) -> Result<RestoreOrigin> {
@@ -151,6 +155,7 @@ fn from_archive(source: &Path, archive: &Archive, limit: Moment, workspace: &Wor
         has_later_txns: point.has_later_txns,
         umask: archive.umask_for_copy(),
         remarks: point.notes.into_iter().chain(archive.take_over_note()).collect(),
+        files: None,
     })
 }
 
@@ -190,13 +195,13 @@ impl Chosen {
     }
 }
 
-fn read(backup: &Path, manifest: &Manifest, zxid: Zxid, workspace: &Workspace) -> Result<Chosen> {
-    let options = options(backup);
+fn read(stored: &StoredBackup, options: &RecoveryOptions, zxid: Zxid, workspace: &Workspace) -> Result<Chosen> {
+    let StoredBackup { path: backup, manifest, .. } = stored;
     let large = if zxid == manifest.last { LargeSnapshot::read(&options.snap_dir, zxid, LARGE_BYTES)? } else { None };
     let state = match large {
         Some(large) => Chosen::Large(large),
-        None if zxid == manifest.last => state::load(&options)?.into(),
-        None => state::replay(&options, Some(zxid), workspace)?.into(),
+        None if zxid == manifest.last => state::load(options)?.into(),
+        None => state::replay(options, Some(zxid), workspace)?.into(),
     };
     let found = state.summary();
     if zxid == manifest.last && !manifest.is_of(&found) {

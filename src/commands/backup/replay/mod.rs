@@ -64,8 +64,7 @@ impl Workspace {
         if target.config_file.is_some() && target.store_dir.is_none() {
             return Ok(Self::MEMORY);
         }
-        let data_dir = std::path::absolute(&target.data_dir).unwrap_or_default();
-        Self::bounded(data_dir.ancestors().find(|dir| dir.is_dir()))
+        Self::bounded(target.existing_dir().as_deref())
     }
 
     /// Returns the state that `read` has put into the target, and the result of `read`.

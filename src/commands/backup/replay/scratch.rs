@@ -1,4 +1,4 @@
-//! Finds a disk for temporary data, and manages the private directory of a temporary store.
+//! Finds a disk for temporary data, and manages the private directory of a temporary store or of a backup in transit.
 //!
 //! The directory holds a copy of every znode, so it must not outlive the command. A child process removes it if the command is killed. If
 //! that process dies too, as in a power failure, the next command that needs a temporary store in the same place removes it.
@@ -21,7 +21,7 @@ use crate::storage::space::DiskSpace;
 
 /// The first part of the name of a temporary store's directory.
 pub(crate) const PREFIX: &str = inventory::REPLAY;
-/// The subdirectory with the engine's files.
+/// The subdirectory with the data.
 const STORE: &str = "store";
 /// The magic numbers of tmpfs and ramfs. Their files would count against the command's memory limit.
 const MEMORY_FILE_SYSTEMS: [u32; 2] = [0x0102_1994, 0x8584_58f6];
@@ -112,6 +112,16 @@ impl ScratchDirectory {
             Ok(Self { path: path.clone(), private, store, remover })
         };
         prepare().inspect_err(|_| _ = guarded::remove_dir(&path))
+    }
+
+    /// Creates the directory on a disk if possible, and otherwise in memory, as in a container with a read-only root.
+    pub(crate) fn anywhere(near: Option<&Path>) -> io::Result<Self> {
+        on_disk(near, Self::create).map_or_else(|| Self::create(&std::env::temp_dir()), Ok)
+    }
+
+    /// The directory for files that are accessed through `guarded`.
+    pub(crate) fn content(&self) -> PathBuf {
+        self.path.join(STORE)
     }
 
     /// The empty directory for the engine.
