@@ -29,9 +29,13 @@ pub(crate) use ensemble::election_lock::is_without_leader;
 pub(crate) use ensemble::server_lines::recorded::startup_warning as membership_warning;
 pub(crate) use ports::certificates::tls_options;
 pub(crate) use ports::credentials::Credentials;
-pub use process::log_filter::{WrongLevel, log_filter, reloadable};
-pub use process::log_output::{LogOutput, finish_log};
-pub use process::log_priority::{WithPriority, logs_to_journal};
+pub use process::log_filter::WrongLevel;
+#[cfg(test)]
+use process::log_filter::reloadable;
+pub use process::log_output::finish_log;
+pub use process::log_priority::logs_to_journal;
+pub(crate) use process::logging::start_log_of;
+pub use process::logging::{format_messages, start_direct_log, start_log};
 pub(crate) use repair::notices::stored_notices;
 pub(crate) use settings::database as database_settings;
 pub use start::run;

@@ -64,6 +64,7 @@ fn set_in_private(plan: &Plan, program: &Path) -> Result<(), Box<dyn std::error:
     )?;
     let mut command = Command::new(program);
     command.arg("server").arg(&file).env_clear().env("JVMFLAGS", flags).env("RUST_LOG", "error");
+    command.envs(std::env::vars_os().filter(|(name, _)| name == "PADDOCK_LOG_FORMAT"));
     let mut server = command.stdin(Stdio::null()).spawn()?;
     let host = Host { name: Ipv4Addr::LOCALHOST.to_string(), port };
     let mut session = None;

@@ -25,7 +25,7 @@ pub struct WrongLevel {
 
 /// Parses `RUST_LOG`. An invalid value yields the default filter and an error, and an empty value counts as unset.
 #[must_use]
-pub fn log_filter(value: Option<&str>) -> (Targets, Option<WrongLevel>) {
+pub(super) fn log_filter(value: Option<&str>) -> (Targets, Option<WrongLevel>) {
     match parse(value.unwrap_or_default()) {
         Ok(targets) => (targets, None),
         Err(wrong) => (Targets::new().with_default(DEFAULT), Some(wrong)),
@@ -34,7 +34,7 @@ pub fn log_filter(value: Option<&str>) -> (Targets, Option<WrongLevel>) {
 
 /// Wraps the process's log filter so that `paddock.logLevel` can replace it later.
 #[must_use]
-pub fn reloadable(targets: Targets) -> reload::Layer<Targets, Registry> {
+pub(in crate::server) fn reloadable(targets: Targets) -> reload::Layer<Targets, Registry> {
     let (layer, handle) = reload::Layer::new(targets.clone());
     FILTER.get_or_init(|| (handle, targets));
     layer

@@ -7,6 +7,8 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::logging::{is_json, write_record};
+
 /// Maximum number of queued lines. Further ones are dropped and counted.
 const LINES_MAX: usize = 4096;
 /// How long an exiting process waits for its queued log lines to be written.
@@ -27,7 +29,7 @@ enum Line {
 
 /// A writer that queues log lines for standard error without blocking.
 #[derive(Clone, Copy, Debug)]
-pub struct LogOutput;
+pub(super) struct LogOutput;
 
 impl Write for LogOutput {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
@@ -69,7 +71,12 @@ fn write_all(lines: &Receiver<Line>) {
         };
         let lost = LOST.swap(0, Relaxed);
         if lost > 0 {
-            let _ = writeln!(output, "{lost} lines of the log are missing here: standard error was not read in time");
+            let text = format!("{lost} lines of the log are missing here: standard error was not read in time");
+            if is_json() {
+                write_record(tracing::Level::WARN, &text);
+            } else {
+                let _ = writeln!(output, "{text}");
+            }
         }
     }
 }

@@ -14,16 +14,25 @@ pub fn logs_to_journal() -> bool {
     rustix::fs::fstat(io::stderr()).is_ok_and(|file| stream == format!("{}:{}", file.st_dev, file.st_ino))
 }
 
+pub(super) fn priority(level: Level) -> &'static str {
+    match level {
+        Level::ERROR => "<3>",
+        Level::WARN => "<4>",
+        Level::INFO => "<6>",
+        _ => "<7>",
+    }
+}
+
 /// Adds the journal's priorities to a log output that leads to standard error.
 #[derive(Debug)]
-pub struct WithPriority<M> {
+pub(super) struct WithPriority<M> {
     output: M,
     is_journal: bool,
 }
 
 impl<M> WithPriority<M> {
     /// Wraps `output`.
-    pub fn new(output: M) -> Self {
+    pub(super) fn new(output: M) -> Self {
         Self { output, is_journal: logs_to_journal() }
     }
 }
@@ -36,19 +45,13 @@ impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for WithPriority<M> {
     }
 
     fn make_writer_for(&'a self, event: &Metadata<'_>) -> Self::Writer {
-        let prefix = match *event.level() {
-            Level::ERROR => "<3>",
-            Level::WARN => "<4>",
-            Level::INFO => "<6>",
-            _ => "<7>",
-        };
-        PrefixedLines { output: self.output.make_writer(), prefix: self.is_journal.then_some(prefix) }
+        PrefixedLines { output: self.output.make_writer(), prefix: self.is_journal.then_some(priority(*event.level())) }
     }
 }
 
 /// The writer of one log event, which arrives in a single write.
 #[derive(Debug)]
-pub struct PrefixedLines<W> {
+pub(super) struct PrefixedLines<W> {
     output: W,
     prefix: Option<&'static str>,
 }

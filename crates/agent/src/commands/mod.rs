@@ -36,7 +36,7 @@ use requests::{Operator, SwitchOptions};
 /// Without a command, the agent runs until SIGTERM, which demotes its services and releases its roles. SIGHUP reloads the
 /// configuration. SIGUSR2 makes the agent exit without releasing its roles, for an immediate restart.
 ///
-/// RUST_LOG sets the log level, e.g. RUST_LOG=warn.
+/// RUST_LOG sets the log level, e.g. RUST_LOG=warn. PADDOCK_LOG_FORMAT=json writes the log as JSON.
 ///
 /// Exit codes: 0 success or yes, 1 failure or no, 2 invalid arguments or configuration.
 #[derive(Args, Debug)]
@@ -148,13 +148,21 @@ enum Command {
     },
 }
 
+impl Arguments {
+    /// Whether this is the agent itself or one of its guards, as opposed to an operator's command.
+    #[must_use]
+    pub fn is_daemon(&self) -> bool {
+        matches!(self.command, None | Some(Command::Guard { .. } | Command::FileGuard))
+    }
+}
+
 /// Runs the agent or one of its commands.
 pub fn run(arguments: &Arguments) -> ExitCode {
     let file = match &arguments.command {
         Some(Command::Check { file: Some(file) }) => file,
         _ => &arguments.config,
     };
-    let is_service = matches!(arguments.command, None | Some(Command::Guard { .. } | Command::FileGuard));
+    let is_service = arguments.is_daemon();
     // `fence` decides for itself, because it prefers the configuration that the service has saved.
     let author = if is_service || matches!(arguments.command, Some(Command::Fence)) { None } else { trust::restrict_to_author(file) };
     let (why, code) = match execute(arguments, file, author) {
@@ -167,8 +175,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
     if arguments.json {
         return paddock_console::finish(format!("{}\n", json!({ "ok": false, "reason": why })), code);
     }
-    paddock_console::message(format_args!("paddock agent: {why}"));
-    code
+    paddock_console::fail(why, code)
 }
 
 fn execute(arguments: &Arguments, file: &Path, author: Option<User>) -> Result<String, Failure> {
