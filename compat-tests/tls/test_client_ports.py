@@ -1,4 +1,5 @@
 """The secure and the unified client port, and the x509 scheme."""
+import json
 import os
 import socket
 import ssl
@@ -23,6 +24,16 @@ def test_each_port_accepts_only_its_protocols(site):
                 link.sendall(b"conf")
                 # An end without close_notify raises an error here.
                 assert f"secureClientPort={server.secure_port}\n".encode() in read_to_end(link)
+
+
+def test_open_plaintext_connections_are_counted_and_listed(site):
+    with site.server({"client.portUnification": "true"}) as server:
+        with Client(server.port, None), Client(server.port, site.alice), Client(server.secure_port, site.alice):
+            assert number(server, "paddock_plaintext_connections") == 1, "the connection of `mntr` does not count"
+            command = [stage.paddock_binary(), "sessions", "--json", "--config", server.config_path]
+            sessions = map(json.loads, subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout.splitlines())
+            assert [session["is_tls"] for session in sessions] == [False, True, True]
+        wait_for(lambda: number(server, "paddock_plaintext_connections") == 0, "no plaintext connection")
 
 
 def test_a_secure_port_alone_works_with_stores_from_jvm_flags(site):

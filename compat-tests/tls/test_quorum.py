@@ -37,7 +37,7 @@ def test_a_mixed_ensemble_replicates_over_tls(site, letters, version):
 
 @pytest.mark.parametrize("letters", ["PPP", pytest.param("PJP", marks=pytest.mark.long), pytest.param("JPJ", marks=pytest.mark.long)])
 def test_rolling_restarts_enable_tls_without_losing_a_write_or_session(site, letters):
-    """The three rounds of docs/reference/tls.md. Clients change to TLS after the first."""
+    """The three rounds of docs/operating/tls-setup.md. Clients change to TLS after the first."""
     ensemble = site.ensemble(letters, {"sslQuorum": "false"}).start()
     rounds = [{"portUnification": "true", **UNIFIED_CLIENT_PORT}, {"sslQuorum": "true"}, {"portUnification": "false"}]
     with Load(ensemble, None).running() as load:

@@ -425,6 +425,8 @@ pub(crate) struct Gauges {
     pub non_mtls_local_conn_count: Gauge,
     /// Connections without a client certificate that came from other machines.
     pub non_mtls_remote_conn_count: Gauge,
+    /// Open connections that have a session and use no TLS. Only Paddock has this gauge.
+    pub plaintext_connections: Gauge,
     /// Failed authentications.
     pub auth_failed_count: Gauge,
     /// Probability with which the connection throttle dropped the latest handshake.

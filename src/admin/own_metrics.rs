@@ -30,6 +30,8 @@ pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<F
     all.push(role(view));
     all.push(waiting(view));
     all.push(connections_closed(view));
+    let plaintext = view.metrics().gauges.plaintext_connections.value();
+    all.push(plain("plaintext_connections", "Open client connections that have a session and use no TLS.", Some(plaintext.into())));
     all.push(single("zxids_left", "Transactions left before the zxid counter rolls over.", view.zxids_left()));
     all.push(single("repairs", "Repairs of corrupt data in the last hour.", view.repair_count()));
     all.push(single("scrub_completed_seconds", "Unix time of the last completed scrub, or 0.", view.scrub_completed_seconds()));

@@ -77,6 +77,9 @@ pub(crate) struct SessionRow {
     /// The server that has the client's connection, and the client's address. `None` if no server has reported a connection.
     pub(crate) server: Option<i64>,
     pub(crate) address: Option<String>,
+    /// Whether that connection uses TLS. `None` also for a session of the HTTP API, and on a server of version 0.9.0.
+    #[serde(default)]
+    pub(crate) is_tls: Option<bool>,
     /// The number of ephemeral znodes that match the filter. `ephemerals` has the oldest of them.
     pub(crate) ephemeral_count: usize,
     pub(crate) ephemerals: Vec<Ephemeral>,

@@ -26,7 +26,9 @@ impl Context {
         let Some(connection) = admit(stream, address, self, None) else {
             return Err(io::Error::other("maxClientCnxns, maxCnxns or the limit on open files is reached"));
         };
-        connection.state.lock().identities = identities;
+        let mut state = connection.state.lock();
+        state.identities = identities;
+        state.is_in_process = true;
         Ok(client)
     }
 }

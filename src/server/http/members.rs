@@ -16,7 +16,6 @@ use crate::admin::ServerView;
 use crate::admin::documents::QueryOutcome;
 use crate::admin::documents::ensemble::{LearnerState, MemberState, MemberStates, PageAddress};
 use crate::admin::reached_limit::{ReachedLimit, Resource};
-use crate::admin::sessions::parse_id;
 use crate::admin::tolerance::CheckReport;
 use crate::admin::top::{self, Query};
 use crate::admin::view::LearnerView;
@@ -77,14 +76,7 @@ fn answer(services: &Services, port: Option<SocketAddr>, question: &Value) -> Va
             let query = serde_json::from_value::<Vec<_>>(question["query"].clone()).ok().and_then(|pairs| Query::parse(&pairs).ok());
             query.map_or(Value::Null, |query| load(services, &query))
         }
-        Some("sessions") => {
-            let wanted = question["ids"].as_array().into_iter().flatten().filter_map(|id| parse_id(id.as_str()?).ok());
-            let connected: Vec<_> = services.node.view_sessions(|global, local| {
-                wanted.filter_map(|id| Some((id, global.connection(id).or_else(|| local?.connection(id))?))).collect()
-            });
-            let address = |connection| Some(services.node.table.get(connection)?.address().to_string());
-            connected.into_iter().filter_map(|(id, connection)| Some((id.to_string(), address(connection)?))).collect()
-        }
+        Some("sessions") => super::sessions::connections_here(services, &question["ids"]),
         Some("identity") => json!({"instanceId": crate::admin::identity::instance_id()}),
         Some("writers") => {
             super::writers::own(services, &serde_json::from_value::<Vec<_>>(question["sessions"].clone()).unwrap_or_default())

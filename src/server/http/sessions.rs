@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::web::{HttpCaller, VisiblePaths, report_reader};
 use super::{Services, authorization, members, steps};
-use crate::admin::sessions::{Filter, SessionReport};
+use crate::admin::sessions::{Filter, SessionReport, parse_id};
 use crate::ids::SessionId;
 use crate::server::operator::operations;
 use crate::tree::scan::STEP_UNITS;
@@ -17,6 +17,11 @@ use crate::tree::scan::STEP_UNITS;
 /// How long an expiry may take to commit, in addition to two ticks.
 const COMMIT_TIME: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The key of a string with one of the following bytes for each requested session. It keeps the answer within one message between servers.
+const TRANSPORTS: &str = "transports";
+const TLS: u8 = b't';
+const PLAINTEXT: u8 = b'p';
+const UNKNOWN: u8 = b'-';
 
 fn has_quorum(services: &Services) -> bool {
     services.node.ensemble.as_ref().is_none_or(|ensemble| ensemble.status().serving.is_some())
@@ -54,15 +59,38 @@ pub(super) async fn report(services: &Arc<Services>, request: &Request) -> Resul
             report.notes.push(format!("server {server} did not report its clients: it is unreachable, or runs ZooKeeper"));
             continue;
         };
-        for row in &mut report.sessions {
+        let transports = addresses[TRANSPORTS].as_str().unwrap_or_default().as_bytes();
+        for (index, row) in report.sessions.iter_mut().enumerate() {
             if let Some(address) = addresses[&row.id].as_str() {
                 row.server = Some(server);
                 row.address = Some(address.to_owned());
+                row.is_tls = transports.get(index).filter(|mark| **mark != UNKNOWN).map(|mark| *mark == TLS);
             }
         }
     }
     report.notes.extend((!has_quorum(services)).then(|| "this server has no quorum, so the list may be stale".to_owned()));
     Ok(json!(report))
+}
+
+/// Answers a member's question which of the sessions `ids` are connected here: their clients' addresses by id, and [`TRANSPORTS`].
+pub(super) fn connections_here(services: &Services, ids: &Value) -> Value {
+    let wanted: Vec<_> = ids.as_array().into_iter().flatten().map(|id| parse_id(id.as_str()?).ok()).collect();
+    let connected: Vec<_> = services.node.view_sessions(|global, local| {
+        let find = |id| Some((id, global.connection(id).or_else(|| local?.connection(id))?));
+        wanted.iter().map(|id| id.and_then(find)).collect()
+    });
+    let mut answer = json!({});
+    let mut transports = String::new();
+    for found in connected {
+        let found = found.and_then(|(id, connection)| Some((id, services.node.table.get(connection)?)));
+        let is_tls = found.as_ref().and_then(|(_, connection)| connection.is_tls());
+        transports.push(is_tls.map_or(UNKNOWN, |is_tls| if is_tls { TLS } else { PLAINTEXT }).into());
+        if let Some((id, connection)) = found {
+            answer[id.to_string()] = connection.address().to_string().into();
+        }
+    }
+    answer[TRANSPORTS] = transports.into();
+    answer
 }
 
 fn without_hidden_paths(mut report: SessionReport, caller: &HttpCaller) -> SessionReport {

@@ -115,6 +115,10 @@ pub(super) struct State {
     read_only_byte: bool,
     /// Whether the client connected to `secureClientPort`.
     pub(super) is_secure: bool,
+    /// Whether the client is the server's own HTTP API, which uses no client port.
+    pub(super) is_in_process: bool,
+    /// Whether the gauge `plaintext_connections` includes this connection.
+    is_counted_as_plaintext: bool,
     pub(super) stats: ConnectionStats,
     /// Why request processing is paused, if it is. Use [`State::pause`] and [`Connection::resume`] to start and end a pause.
     pause: Option<Pause>,
@@ -167,6 +171,8 @@ impl Connection {
             sasl: None,
             read_only_byte: false,
             is_secure: false,
+            is_in_process: false,
+            is_counted_as_plaintext: false,
             stats: ConnectionStats::new(established_ms),
             pause: None,
             is_suspended: false,
@@ -197,6 +203,12 @@ impl Connection {
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Whether the client uses TLS, on the secure port or a unified port. `None` if it uses no client port.
+    #[must_use]
+    pub(crate) fn is_tls(&self) -> Option<bool> {
+        (!self.state.lock().is_in_process).then(|| self.socket.is_tls())
     }
 
     /// The session of the client, once it is open.
@@ -240,6 +252,10 @@ impl Connection {
         state.stats.sent += 1;
         state.session = Some(session);
         state.phase = Phase::Open;
+        if !state.is_in_process && !self.socket.is_tls() {
+            state.is_counted_as_plaintext = true;
+            self.context.stats.metrics.gauges.plaintext_connections.add(1);
+        }
         state.handshake = Handshake::Begun;
         state.heard(self.context.now_ms());
         self.resume(&mut state, Pause::Handshake);
@@ -517,6 +533,9 @@ impl Connection {
         let mut state = self.state.lock();
         self.report_rejected_reply(&state);
         state.phase = Phase::Closed;
+        if std::mem::take(&mut state.is_counted_as_plaintext) {
+            self.context.stats.metrics.gauges.plaintext_connections.add(-1);
+        }
         let large = |pending: &Pending| match pending {
             Pending::Write { bytes, is_large: true, .. } => *bytes,
             _ => 0,

@@ -50,6 +50,10 @@ impl ClientSocket {
         assert!(self.0.set((stream, session)).is_ok(), "a connection has one stream");
     }
 
+    pub(super) fn is_tls(&self) -> bool {
+        matches!(self.0.get(), Some((_, Some(_))))
+    }
+
     fn stream(&self) -> io::Result<&TcpStream> {
         self.0.get().map(|(stream, _)| stream).ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
