@@ -7,7 +7,7 @@ import subprocess
 import urllib.parse
 
 import pytest
-from testkit import HOST, free_port, mntr, servers, stage, sync, wait_for, zk
+from testkit import HOST, Ensemble, free_port, mntr, servers, stage, sync, wait_for, zk
 
 from .scraping import AWKWARD, OBSERVER, SECONDS, Members, Page, load, program, promtool, request, start_disk_store, with_metrics
 
@@ -15,6 +15,11 @@ RULES = stage.ROOT / "packaging/prometheus/alerts.yml"
 RULE_TESTS = sorted(RULES.parent.glob("*.test.yml"))
 DASHBOARD = stage.ROOT / "packaging/grafana/paddock.json"
 VARIABLES = {"$job": "ensemble", "$instance": ".*", "${prefix}": "", "$__rate_interval": "1m"}
+# What a member reports about the ensemble. The other metrics depend on the load and the disks of the test's machine.
+ENSEMBLE_METRICS = re.compile(
+    r"up\{|synced_|quorum_size|looking_count|paddock_(build_info|role|failure_tolerance|peer_|waiting|learner_synced)"
+    r'|paddock_findings\{code="(peer_|failover_|leader_unreachable|follower_not_synced|frequent_|no_quorum|not_voting|membership_)',
+)
 
 
 class Prometheus:
@@ -87,6 +92,41 @@ def test_the_alert_rules_pass_their_tests():
     assert sorted(re.findall(r"alert: (\w+)", rules)) == sorted(tested)
 
 
+@pytest.mark.parametrize("victim", ["follower", pytest.param("leader", marks=pytest.mark.long)])
+def test_one_dead_member_raises_one_alert(tmp_path, victim):
+    """The rules see real pages: those before the kill for five minutes, and those after it for twenty."""
+    members = Ensemble("paddock", tmp_path)
+    for server in members.servers.values():
+        with_metrics(server)
+    members.start()
+    before = {sid: Page(server).values for sid, server in members.servers.items()}
+    dead = members.leader() if victim == "leader" else members.followers()[0]
+    members.servers[dead].kill()
+
+    def pages_with_all_symptoms():
+        pages = {sid: Page(server).values for sid, server in members.servers.items() if sid != dead}
+        symptoms = [("paddock_findings", ("code", "peer_unreachable")), ("paddock_peer_link_down", ("peer", str(dead)))]
+        is_led = any(page.get(("synced_followers",)) == 1 and page.get(("paddock_failure_tolerance",)) == 0 for page in pages.values())
+        return is_led and all(page[symptom] for page in pages.values() for symptom in symptoms) and pages
+
+    after = wait_for(pages_with_all_symptoms, "the symptoms of a dead member", SECONDS) | {dead: {}}
+    series = []
+    for sid in members.servers:
+        pages = [before[sid] | {("up",): 1}, after[sid] | {("up",): int(sid != dead)}]
+        for sample in pages[0].keys() | pages[1].keys():
+            labels = ",".join(f'{key}="{value}"' for key, value in [*sample[1:], ("job", "zk"), ("instance", sid)])
+            if ENSEMBLE_METRICS.match(name := f"{sample[0]}{{{labels}}}"):
+                first, second = (page.get(sample) for page in pages)
+                values = ["_x5" if first is None else f"{first:g}x4", "stale" if second is None else f"{second:g}x20"]
+                series.append({"series": name, "values": " ".join(values)})
+    expected = [{"labels": f'{{alertname="PaddockDown",instance="{dead}"}}', "value": 1}]
+    fired = 'count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[1h]))'
+    test = {"interval": "1m", "input_series": series, "promql_expr_test": [{"expr": fired, "eval_time": "24m", "exp_samples": expected}]}
+    (tmp_path / "test.yml").write_text(json.dumps({"rule_files": [str(RULES)], "tests": [test]}))
+    done = promtool("test", "rules", tmp_path / "test.yml")
+    assert done.returncode == 0, done.stdout
+
+
 def test_each_dashboard_query_has_data(watched):
     members, prometheus = watched
     dashboard = json.loads(DASHBOARD.read_text())
@@ -115,7 +155,7 @@ def test_each_selector_of_the_alert_rules_has_data(watched):
     wait_for(lambda: all(rule["health"] == "ok" for rule in rules()), "an evaluation of each rule", SECONDS)
     for rule in rules():
         selectors = re.findall(r"\{__name__[^}]*\}|(?:paddock|process)_\w+(?:\{[^}]*\})?", rule["query"])
-        assert selectors and rule["state"] != "firing", rule
+        assert (selectors or "paddock:" in rule["query"]) and rule.get("state") != "firing", rule
         for selector in selectors:
             found = prometheus.wait(selector)
             assert len({series["__name__"].removeprefix("zk_") for series in found}) == 1, found
@@ -152,9 +192,9 @@ def test_faults_and_corruption_raise_their_alerts(watched):
     leader.settings["ssl.keyStore.location"].write_text("no certificate")
     members.servers[slow].kill()
     alert("Down")
-    alert("VoterMissing")
-    alert("LinkDown", f'peer="{slow}"')
+    prometheus.wait("paddock:members_dead == 1")
     members.servers[other].kill()
+    alert("LinkDown", f'peer="{other}"')
     alert("NoLeader")
     alert("CertificateReloadFailing")
 

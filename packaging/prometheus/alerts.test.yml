@@ -19,7 +19,7 @@ tests:
           - exp_labels: {severity: critical, job: zk, instance: bad}
             exp_annotations:
               summary: bad is not responding to scrapes.
-              description: Run paddock status --config on its host. The ensemble stops without a majority of its voters.
+              description: Run paddock status --config on its host, and restart no other server. The ensemble needs a majority of its voters.
               runbook: docs/operating/troubleshooting.md#the-server-does-not-start
   - interval: 1m
     input_series:
@@ -578,13 +578,14 @@ tests:
       - {series: 'paddock_findings{code="slow_fsync",job="zk",instance="bad"}', values: '0x30'}
       - {series: 'paddock_findings{code="no_quorum",job="zk",instance="good"}', values: '0x15 1x14'}
       - {series: 'paddock_findings{job="zk",instance="good",code="tenant_throttled"}', values: '1x30'}
+      - {series: 'paddock_findings{job="zk",instance="good",code="restart_pending"}', values: '1x30'}
     alert_rule_test:
       - alertname: PaddockFinding
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, code: no_quorum, job: zk, instance: bad}
             exp_annotations:
-              summary: bad reports the problem no_quorum.
+              summary: bad reports the problem no-quorum.
               description: Run paddock status --config on its host for the cause, and look up the code in the troubleshooting guide.
               runbook: docs/operating/troubleshooting.md#findings
   - interval: 1m

@@ -18,8 +18,33 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} is not responding to scrapes.'
-          description: Run paddock status --config on its host. The ensemble stops without a majority of its voters.
+          description: Run paddock status --config on its host, and restart no other server. The ensemble needs a majority of its voters.
           runbook: docs/operating/troubleshooting.md#the-server-does-not-start
+      # A dead member raises only PaddockDown, or PaddockVoterMissing if Prometheus has no target for it. The rules for its symptoms
+      # on the other members fire only for what the following counts do not explain. They must stay below PaddockDown, in this group.
+      - record: paddock:observer_down
+        expr: >-
+          max by (job, instance, namespace, pod, app_kubernetes_io_instance) (ALERTS{alertname="PaddockDown",alertstate="firing"})
+          and on (job, instance, namespace, pod)
+          (max_over_time(paddock_role{role="observer"}[1d]) == 1 or max_over_time(paddock:observer_down[1d]))
+      - record: paddock:voters_down
+        expr: >-
+          count by (job, namespace, app_kubernetes_io_instance)
+          (ALERTS{alertname="PaddockDown",alertstate="firing"} unless on (job, instance, namespace, pod) paddock:observer_down)
+      # The voters that do not follow this leader.
+      - record: paddock:voters_missing
+        expr: >-
+          ({__name__=~"(.+_)?quorum_size"} and on (job, instance) paddock_build_info) - 1
+          - ({__name__=~"(.+_)?synced_followers"} and on (job, instance) paddock_build_info)
+          + ({__name__=~"(.+_)?synced_non_voting_followers"} and on (job, instance) paddock_build_info)
+      # A member that runs without a leader is not dead, and the state of its links may be the cause.
+      - record: paddock:voters_dead
+        expr: >-
+          clamp_min(max by (job, namespace, app_kubernetes_io_instance) (paddock:voters_missing)
+          - sum by (job, namespace, app_kubernetes_io_instance) (paddock_role{role=~"looking|read_only"}), 0)
+          or paddock:voters_down
+      - record: paddock:members_dead
+        expr: 'sum by (job, namespace, app_kubernetes_io_instance) (paddock:voters_dead or paddock:observer_down)'
       # Prometheus drops a pod that has no address, so `up` disappears instead of becoming 0. The third label is the Helm release.
       - alert: PaddockEnsembleAbsent
         expr: >-
@@ -33,20 +58,25 @@ groups:
           description: The ensemble is probably down. Check for evicted or pending pods. If you removed it, silence this alert for a day.
           runbook: docs/operating/troubleshooting.md#no-quorum
       - alert: PaddockFailureToleranceReduced
-        expr: 'paddock_failure_tolerance < paddock_failure_tolerance_configured'
+        expr: >-
+          paddock_failure_tolerance < paddock_failure_tolerance_configured
+          unless paddock_failure_tolerance + paddock:voters_missing >= paddock_failure_tolerance_configured
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: 'The ensemble of {{ $labels.instance }} tolerates fewer failures than it should: {{ $value }}.'
           description: Run paddock status --ensemble for the cause. Do not restart another server until it is fixed.
           runbook: docs/operating/inspecting.md#failure-tolerance
-      # A tenant's rate limit is usually meant to throttle.
+      # A tenant's rate limit is usually meant to throttle, and a pending restart is no fault. The label has underscores for hyphens.
       - alert: PaddockFinding
-        expr: 'paddock_findings{code!="tenant_throttled"} > 0'
+        expr: >-
+          paddock_findings{code!~"tenant_throttled|restart_pending"} > 0
+          unless paddock_findings{code="peer_unreachable"}
+          <= on (job, namespace, app_kubernetes_io_instance) group_left () paddock:members_dead
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} reports the problem {{ $labels.code }}.'
+          summary: '{{ $labels.instance }} reports the problem {{ reReplaceAll "_" "-" $labels.code }}.'
           description: Run paddock status --config on its host for the cause, and look up the code in the troubleshooting guide.
           runbook: docs/operating/troubleshooting.md#findings
       - alert: PaddockNoLeader
@@ -59,10 +89,9 @@ groups:
           runbook: docs/operating/troubleshooting.md#no-quorum
       - alert: PaddockVoterMissing
         expr: >-
-          ({__name__=~"(.+_)?synced_followers"} and on (job, instance) paddock_build_info)
-          - ({__name__=~"(.+_)?synced_non_voting_followers"} and on (job, instance) paddock_build_info) + 1
-          < ({__name__=~"(.+_)?quorum_size"} and on (job, instance) paddock_build_info)
-        for: 5m
+          paddock:voters_missing > 0
+          unless paddock:voters_missing <= on (job, namespace, app_kubernetes_io_instance) group_left () paddock:voters_down
+        for: 3m
         labels: {severity: warning}
         annotations:
           summary: 'At least one voter is not following the leader {{ $labels.instance }}.'
@@ -107,7 +136,10 @@ groups:
           description: All writes are delayed. Check paddock_peer_round_trip_seconds, and run paddock transfer-leader.
           runbook: docs/operating/troubleshooting.md#leader-distant
       - alert: PaddockLinkDown
-        expr: 'paddock_peer_link_down == 1'
+        expr: >-
+          paddock_peer_link_down == 1
+          unless ignoring (peer) sum without (peer) (paddock_peer_link_down)
+          <= on (job, namespace, app_kubernetes_io_instance) group_left () paddock:members_dead
         for: 2m
         labels: {severity: warning}
         annotations:
