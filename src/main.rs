@@ -4,23 +4,20 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 use std::ffi::OsString;
-use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, FromArgMatches};
 use paddock::bench;
-use paddock::commands::locate;
+use paddock::commands::locate::ServerSearch;
 use paddock::commands::offline;
 use paddock::commands::{ProgramCommand, command_line, manage};
-use paddock::commands::{archive, backup, history, restore};
+use paddock::commands::{archive, backup, ensemble, history, restore};
 use paddock::config::{self, Loaded};
 use paddock::console;
 use paddock::manual;
 use paddock::server;
 use paddock::shell;
-use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::util::SubscriberInitExt;
 
 /// Unlike glibc's allocator, mimalloc returns memory to the system after a mass deletion. It also compiles in seconds.
 #[global_allocator]
@@ -30,13 +27,11 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const INVALID_INVOCATION: u8 = 2;
 
 /// The commands by task, as `--help` lists them.
-const TASKS: [(&str, &[&str]); 8] = [
-    ("run a server", &["server", "dev", "initialize", "config", "entry-point"]),
+const TASKS: [(&str, &[&str]); 9] = [
+    ("run a server", &["server", "dev", "initialize", "config", "reload", "entry-point"]),
     ("use znodes", &["cli", "watch", "lock", "elect", "render"]),
-    (
-        "operate an ensemble",
-        &["status", "top", "sessions", "expire-session", "transfer-leader", "scrub", "purge", "migrate", "switch", "bench"],
-    ),
+    ("operate an ensemble", &["status", "top", "sessions", "expire-session", "scrub", "purge", "bench"]),
+    ("change an ensemble", &["member", "restart", "transfer-leader", "migrate", "switch"]),
     ("back up and restore", &["backup", "archive", "restore", "undo"]),
     ("see what has changed", &["history", "changes"]),
     ("inspect and repair files", &["log", "snapshot", "repair"]),
@@ -46,15 +41,32 @@ const TASKS: [(&str, &[&str]); 8] = [
 
 /// Exits if the words are invalid, or ask for help.
 fn parse(words: &[OsString]) -> (ProgramCommand, ArgMatches) {
-    let matches = command_line::parse(&mut manual::list_by_task(command_line::definition(), &TASKS), words);
-    matches.and_then(|matches| Ok((ProgramCommand::from_arg_matches(&matches)?, matches))).unwrap_or_else(|error| match error.print() {
+    let parse_with = |mut program| {
+        let matches = command_line::parse(&mut program, words)?;
+        Ok((ProgramCommand::from_arg_matches(&matches)?, matches))
+    };
+    // Building and wrapping the help of all commands takes longer than many commands do, so it is done only if it may be shown.
+    let parsed = parse_with(command_line::definition());
+    let parsed = parsed.or_else(|_: clap::Error| parse_with(manual::list_by_task(command_line::definition(), &TASKS)));
+    parsed.unwrap_or_else(|error| std::process::exit(report_usage(&error, words)))
+}
+
+/// Prints the help or the error in the arguments, and returns the exit status.
+fn report_usage(error: &clap::Error, words: &[OsString]) -> i32 {
+    if error.use_stderr() && words.iter().take_while(|word| *word != "--").any(|word| word == "--json") {
+        let text = error.to_string();
+        let reason = text.split("\n\nUsage:").next().unwrap_or_default().split("\n\nFor more information").next().unwrap_or_default();
+        console::use_json();
+        console::error(reason.trim_start_matches("error: ").trim_end());
+    } else if let Err(cause) = error.print()
+        && !error.use_stderr()
+        && cause.kind() != std::io::ErrorKind::BrokenPipe
+    {
         // clap's own `exit` reports success for a help text that could not be written.
-        Err(cause) if !error.use_stderr() && cause.kind() != std::io::ErrorKind::BrokenPipe => {
-            console::message(format_args!("paddock: cannot write to standard output: {cause}"));
-            std::process::exit(1)
-        }
-        _ => std::process::exit(error.exit_code()),
-    })
+        console::error(format_args!("cannot write to standard output: {cause}"));
+        return 1;
+    }
+    error.exit_code()
 }
 
 fn main() -> ExitCode {
@@ -65,28 +77,52 @@ fn main() -> ExitCode {
         [_, option] if option == "--trusted-users" => return manage::print_trusted_users(),
         _ => {}
     }
-    let (mut command, matches) = parse(&words);
+    let (mut command, mut matches) = parse(&words);
+    if command_line::wants_json(&matches) {
+        console::use_json();
+    }
+    if has_log(&command) {
+        server::format_messages();
+    }
     // A server that root starts is meant to run as root.
     if !matches!(command, ProgramCommand::Server { .. }) {
         console::identity::protect_root();
     }
+    let implied = ServerSearch::of(&matches).and_then(|search| search.implied_file());
+    if let Some(file) = &implied {
+        command_line::insert_option(&mut words, &matches, file.option());
+        (command, matches) = parse(&words);
+    }
     if let Some(files) = zoo_cfg(&command, &matches).and_then(manage::EnvFiles::find) {
         return files.exec();
-    }
-    let user = manage::ServiceUser::find(&matches, zoo_cfg(&command, &matches));
-    match locate::server_option(&matches) {
-        Ok(None) => {}
-        Ok(Some(option)) => {
-            // Insert directly after the subcommand, because later arguments may belong to a child program.
-            words.insert(2, option);
-            command = parse(&words).0;
-        }
-        Err(error) => return error.report(),
     }
     if let Some(program) = manage::DiskProgram::find().filter(|program| may_need_disk_store(&command) && program.loads()) {
         return program.exec();
     }
+    // After the steps that start this command again, so that the user reads it once.
+    if let Some(file) = &implied {
+        file.announce();
+    }
+    let user = manage::ServiceUser::find(&matches, zoo_cfg(&command, &matches));
+    match ServerSearch::of(&matches).map_or(Ok(None), |search| search.address_option()) {
+        Ok(None) => {}
+        Ok(Some(option)) => {
+            command_line::insert_option(&mut words, &matches, option);
+            command = parse(&words).0;
+        }
+        Err(error) => return error.report(),
+    }
     user.run(|| run(command))
+}
+
+/// Whether the command is a daemon, whose messages must have the format of its log.
+fn has_log(command: &ProgramCommand) -> bool {
+    match command {
+        ProgramCommand::Server { .. } | ProgramCommand::EntryPoint(_) => true,
+        ProgramCommand::Archive(arguments) => arguments.is_archiver(),
+        ProgramCommand::Agent(arguments) => arguments.is_daemon(),
+        _ => false,
+    }
 }
 
 fn run(command: ProgramCommand) -> ExitCode {
@@ -95,7 +131,7 @@ fn run(command: ProgramCommand) -> ExitCode {
         ProgramCommand::Dev(arguments) => paddock_dev::run(&arguments),
         ProgramCommand::Bench(arguments) => bench::run(&arguments),
         ProgramCommand::Agent(arguments) => {
-            start_direct_log();
+            server::start_direct_log();
             paddock_agent::run(&arguments)
         }
         ProgramCommand::Tool(tool) => tool.run(),
@@ -116,10 +152,14 @@ fn run(command: ProgramCommand) -> ExitCode {
         ProgramCommand::Purge(arguments) => manage::purge(&arguments),
         ProgramCommand::Scrub(arguments) => manage::scrub(&arguments),
         ProgramCommand::TransferLeader(arguments) => manage::transfer_leader(&arguments),
+        ProgramCommand::Reload(arguments) => arguments.run(),
+        ProgramCommand::Member(arguments) => ensemble::run_member(&arguments),
+        ProgramCommand::Restart(arguments) => ensemble::run_restart(&arguments),
         ProgramCommand::Initialize(arguments) => manage::initialize(&arguments),
         ProgramCommand::EntryPoint(arguments) => paddock_image::enter(&arguments),
-        ProgramCommand::Version { features: false } => manage::version(),
-        ProgramCommand::Version { features: true } => manage::features(),
+        ProgramCommand::Version { json: true, .. } => manage::version_as_json(),
+        ProgramCommand::Version { features: false, .. } => manage::version(),
+        ProgramCommand::Version { features: true, .. } => manage::features(),
         ProgramCommand::Completions(arguments) => manual::completions(command_line::definition(), &arguments),
         ProgramCommand::Man(arguments) => manual::pages(command_line::definition(), &arguments),
         ProgramCommand::Log(arguments) => offline::run_log(&arguments),
@@ -133,10 +173,10 @@ fn zoo_cfg<'a>(command: &'a ProgramCommand, matches: &'a ArgMatches) -> Option<&
     match command {
         ProgramCommand::Server { arguments, .. } if arguments.len() == 1 => arguments.first().map(Path::new),
         ProgramCommand::Purge(arguments) if arguments.zoo_cfg().is_some() => arguments.zoo_cfg(),
-        // The agent's configuration is not a zoo.cfg, and a tool's child program must not inherit the server's environment.
-        ProgramCommand::Agent(_) | ProgramCommand::Tool(_) => None,
-        _ => std::iter::successors(Some(matches), |outer| Some(outer.subcommand()?.1))
-            .find_map(|inner| ["config", "zoo_cfg"].into_iter().find_map(|id| inner.try_get_raw(id).ok()??.next()))
+        // The agent's configuration is not a zoo.cfg, and a child program must not inherit the server's environment.
+        ProgramCommand::Agent(_) | ProgramCommand::Tool(_) | ProgramCommand::Restart(_) => None,
+        _ => command_line::levels(matches)
+            .find_map(|(_, inner)| ["config", "zoo_cfg"].into_iter().find_map(|id| inner.try_get_raw(id).ok()??.next()))
             .map(Path::new),
     }
 }
@@ -154,21 +194,14 @@ fn may_need_disk_store(command: &ProgramCommand) -> bool {
         | ProgramCommand::EntryPoint(_)
         | ProgramCommand::Switch(_) => false,
         ProgramCommand::Sessions(_) | ProgramCommand::ExpireSession(_) | ProgramCommand::Dev(_) => false,
+        ProgramCommand::Reload(_) | ProgramCommand::Member(_) | ProgramCommand::Restart(_) => false,
         _ => true,
     }
 }
 
 fn serve(arguments: &[String]) -> ExitCode {
     manage::fit_into_address_limit();
-    let wrong_level = start_log();
-    let print = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        if !server::finish_log() {
-            // Standard error is blocked: the message of the panic could not be written either.
-            std::process::abort();
-        }
-        print(panic);
-    }));
+    let wrong_level = server::start_log();
     tracing::info!(version = env!("CARGO_PKG_VERSION"), pid = std::process::id(), "Paddock");
     if let Some(wrong) = wrong_level {
         tracing::warn!("{wrong}");
@@ -198,28 +231,6 @@ fn serve(arguments: &[String]) -> ExitCode {
     };
     server::finish_log();
     code
-}
-
-/// Sets up the server's logging. Returns the error in `RUST_LOG`, if any.
-fn start_log() -> Option<server::WrongLevel> {
-    let (filter, wrong) = server::log_filter(std::env::var_os("RUST_LOG").map(|value| value.to_string_lossy().into_owned()).as_deref());
-    let log = tracing_subscriber::fmt::layer().with_ansi(std::io::stderr().is_terminal());
-    tracing_subscriber::registry()
-        .with(server::reloadable(filter))
-        .with(log.with_writer(server::WithPriority::new(|| server::LogOutput)).log_internal_errors(false))
-        .init();
-    wrong
-}
-
-/// Logs like the server, but without its queue, so that no line is lost when the process exits or replaces itself.
-fn start_direct_log() {
-    let (filter, wrong) = server::log_filter(std::env::var_os("RUST_LOG").map(|value| value.to_string_lossy().into_owned()).as_deref());
-    let log = tracing_subscriber::fmt::layer().with_ansi(std::io::stderr().is_terminal());
-    let log = log.with_writer(server::WithPriority::new(std::io::stderr));
-    tracing_subscriber::registry().with(filter).with(log.log_internal_errors(false)).init();
-    if let Some(wrong) = wrong {
-        tracing::warn!("{wrong}");
-    }
 }
 
 fn load(arguments: &[String]) -> Result<Loaded, config::ConfigError> {

@@ -16,9 +16,11 @@ const INVALID_INVOCATION: u8 = 2;
 
 const HELP_ABOUT: &str = "Prints the options, examples and exit codes of a command";
 const FINDING: &str = "\
-A command finds its server by its zoo.cfg (--config FILE), or by an address:
-  --server HOST:PORT,…     or PADDOCK_SERVER          client ports
-  --admin-server URL,…     or PADDOCK_ADMIN_SERVER    AdminServers";
+A command finds its server by one of these options, or else by its variable:
+  --server HOST:PORT,…    PADDOCK_SERVER          client ports
+  --admin-server URL,…    PADDOCK_ADMIN_SERVER    AdminServers
+  --config FILE           PADDOCK_CONFIG          a local server's zoo.cfg
+Otherwise it uses its default port on this host, or /etc/paddock/zoo.cfg.";
 
 const COMPLETION_EXAMPLES: &str = "\
 EXAMPLES
@@ -56,7 +58,8 @@ pub struct Pages {
 
 /// Groups the subcommands by task in the help of `program`, which clap cannot do itself, and wraps all help text.
 #[must_use]
-pub fn list_by_task(program: Command, tasks: &[(&str, &[&str])]) -> Command {
+pub fn list_by_task(mut program: Command, tasks: &[(&str, &[&str])]) -> Command {
+    program.build();
     let columns = help_layout::width();
     let heading = program.get_styles().get_header();
     let literal = program.get_styles().get_literal();
@@ -65,9 +68,8 @@ pub fn list_by_task(program: Command, tasks: &[(&str, &[&str])]) -> Command {
     for (task, names) in tasks {
         text += &format!("\n{heading}Commands to {task}:{heading:#}\n");
         for name in *names {
-            // clap adds the command `help` later.
-            let about =
-                program.find_subcommand(name).and_then(Command::get_about).map_or_else(|| HELP_ABOUT.to_owned(), ToString::to_string);
+            let about = program.find_subcommand(name).filter(|_| *name != "help").and_then(Command::get_about);
+            let about = about.map_or_else(|| HELP_ABOUT.to_owned(), ToString::to_string);
             let about = help_layout::hanging(&about, width + 4, columns);
             text += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
         }

@@ -7,6 +7,8 @@ mod parsing;
 mod program;
 #[path = "command_line/slips.rs"]
 mod slips;
+#[path = "command_line/uniformity.rs"]
+mod uniformity;
 
 use std::fs;
 use std::net::{Ipv6Addr, TcpListener};
@@ -30,7 +32,7 @@ const WRONG_VARIABLES: [(&str, &str); 2] = [("PADDOCK_SERVER", WRONG), ("PADDOCK
 fn paddock(dir: &Path, line: &str, variables: &[(&str, &str)], code: i32) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_paddock"));
     command.args(line.split(' ')).current_dir(dir).stdin(Stdio::null());
-    command.env_remove("PADDOCK_SERVER").env_remove("PADDOCK_ADMIN_SERVER").envs(variables.iter().copied());
+    command.env_remove("PADDOCK_SERVER").env_remove("PADDOCK_ADMIN_SERVER").env_remove("PADDOCK_CONFIG").envs(variables.iter().copied());
     command.env("PADDOCK_ADMIN_AUTHORIZATION", "digest super:secret");
     let output = command.output().expect("the binary runs");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -268,13 +270,11 @@ fn the_admin_server_is_named_by_an_option_or_a_variable() {
 }
 
 #[test]
-fn a_server_that_is_not_named_or_named_twice_is_an_error() {
+fn a_server_that_is_named_twice_or_lacks_the_port_is_an_error() {
     let dir = TempDir::new().expect("a temporary folder");
     fs::write(dir.path().join("zoo.cfg"), "dataDir=data\nadmin.enableServer=false\n").expect("the folder can be written");
     for (line, code, said) in [
-        ("scrub", 2, "give --config or --admin-server"),
-        ("archive target", 2, "give --config or --admin-server"),
-        ("history /a", 2, "give --config, --admin-server or --from"),
+        ("top zoo.cfg --server host:port", 2, "given twice"),
         ("status zoo.cfg --config zoo.cfg", 2, "cannot be used with"),
         ("status zoo.cfg --server host:port", 2, "given twice"),
         ("cli --config zoo.cfg --server host:port ls /", 2, "given twice"),

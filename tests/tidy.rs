@@ -18,6 +18,7 @@ const MODULES: &[&str] = &[
     "main",
     "commands::command_line",
     "commands::manage",
+    "commands::ensemble",
     "commands::offline",
     "commands::restore",
     "commands::history",

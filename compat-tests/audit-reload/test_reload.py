@@ -196,9 +196,9 @@ def test_the_commands_of_the_manual_work(tmp_path):
     stage.need("curl")
     with paddock(tmp_path) as server:
         script = "".join(code_blocks(PAGE.read_text()))
-        script = script.replace(":8080", f":{server.settings['admin.serverPort']}")
+        script = script.replace(":8080", f":{server.settings['admin.serverPort']}").replace("paddock ", f"{stage.paddock_binary()} ")
         client = connect(server)
-        names = {"PID": str(server.pid), "LOGIN": SUPER, "SESSION": hex(client.session[0]), "no_proxy": "*"}
+        names = {"PADDOCK_CONFIG": str(server.config_path), "LOGIN": SUPER, "SESSION": hex(client.session[0]), "no_proxy": "*"}
         subprocess.run(["sh", "-ec", script], env={**os.environ, **names}, check=True, stdout=subprocess.DEVNULL, timeout=SECONDS)
-        until(lambda: len(events(server, operation="reload")) == 2, "both reloads")
+        until(lambda: len(events(server, operation="reload")) == 1, "the reload")
         assert refused(client.receive) == "closed"

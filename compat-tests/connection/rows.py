@@ -86,6 +86,15 @@ def scrub(site: Site, shell: Shell) -> None:
     shell.run("scrub")
 
 
+def reload(site: Site, shell: Shell) -> None:
+    assert "Reloaded" in shell.run("reload")
+
+
+def member_list(site: Site, shell: Shell) -> None:
+    output = shell.run("member list")
+    assert all(name in output for name in NAMES.values())
+
+
 def changes(site: Site, shell: Shell) -> None:
     assert SECRET in shell.run("changes", "/app --after 0 --no-follow")
 
@@ -180,25 +189,28 @@ ROWS: dict[str, Callable[[Site, Shell], None]] = {
     "status --ensemble": status_of_ensemble, "top": top, "sessions": sessions, "expire-session": expire_session,
     "transfer-leader": transfer_leader, "scrub": scrub, "changes": changes, "history": history, "archive": archive, "undo": undo,
     "restore --path": restore, "backup": backup, "migrate check": migrate_check, "migrate verify": migrate_verify, "config": config,
-    "agent": agent,
+    "agent": agent, "reload": reload, "member list": member_list,
 }
+# These commands connect with the code of `member list`.
+LIKE_MEMBER_LIST = {"member-add", "member-remove", "member-ok-to-stop", "restart"}
 # These commands use files or the data directory, and have no option that names a server. The agent's subcommands share its file.
 WITHOUT_ROW = (
-    "agent-*", "archive-list", "archive-verify", "completions", "dev", "entry-point", "initialize", "log", "log-*", "man", "migrate",
-    "migrate-files", "purge", "repair", "server", "snapshot", "snapshot-*", "switch", "version",
+    "agent-*", "archive-list", "archive-verify", "backup-list", "backup-verify", "completions", "config-show", "dev", "entry-point",
+    "initialize", "log", "log-*", "man", "member", "migrate", "migrate-files", "purge", "repair", "server", "snapshot", "snapshot-*",
+    "switch", "version",
 )
 
 ON_HOST = set(ROWS) - {"agent"}
 ON_WORKSTATION = set(ROWS) - {"config"}
 CLIENTS = {"cli", "watch", "lock", "elect", "render", "bench"}
 # These commands need the user's own credentials even on a server's host.
-USE_ZNODES = CLIENTS | {"undo", "restore --path", "migrate check", "migrate verify"}
+USE_ZNODES = CLIENTS | {"undo", "restore --path", "migrate check", "migrate verify", "member list"}
 READ_LOG = {"changes", "history", "archive", "undo", "restore --path"}
-CONTROL = {"expire-session", "transfer-leader", "scrub"}
+CONTROL = {"expire-session", "transfer-leader", "scrub", "reload"}
 # From a workstation, these commands need Paddock's AdminServer.
 ADMIN = READ_LOG | CONTROL | {"status --ensemble", "top", "sessions"}
 # These commands can do with four-letter words, which require no login.
-USE_WORDS = {"status", "migrate check", "config"}
+USE_WORDS = {"status", "migrate check", "config", "member list"}
 # One command for each way of connecting. The gate uses only these with other credentials and with other kinds of server.
 REPRESENTATIVES = {"cli", "status", "sessions", "undo", "backup", "migrate verify"}
 # These commands would disturb other cells.

@@ -10,7 +10,19 @@ from testkit.namespaces import OWN_HOST
 
 from .hosts import IN_GATE, NAMES, WRONG_NAMES, Shell, new_directory, private_copy
 from .relay import Relay
-from .rows import ADMIN, CONTROL, ON_HOST, ON_WORKSTATION, READ_LOG, REPRESENTATIVES, ROWS, USE_WORDS, USE_ZNODES, WITHOUT_ROW
+from .rows import (
+    ADMIN,
+    CONTROL,
+    LIKE_MEMBER_LIST,
+    ON_HOST,
+    ON_WORKSTATION,
+    READ_LOG,
+    REPRESENTATIVES,
+    ROWS,
+    USE_WORDS,
+    USE_ZNODES,
+    WITHOUT_ROW,
+)
 from .sites import PASSWORD, CustomAddress, Kerberos, NoAdminServer, TlsOnly
 from .table import Cell, Table, column, operator_shell
 
@@ -78,7 +90,7 @@ def forbidden_cells(site):
 def test_the_table_has_every_command_of_the_binary(tmp_path):
     run_paddock("man", "--directory", tmp_path)
     pages = {path.stem.removeprefix("paddock-"): path.read_text().replace("\\", "") for path in tmp_path.glob("paddock-*.1")}
-    in_table = {row.split(" --")[0].replace(" ", "-") for row in ROWS}
+    in_table = {row.split(" --")[0].replace(" ", "-") for row in ROWS} | LIKE_MEMBER_LIST
     exempt = {name for pattern in WITHOUT_ROW for name in fnmatch.filter(pages, pattern)}
     assert set(pages) - exempt == in_table
     with_options = {name for name, page in pages.items() if re.search(r"^fB--(server|admin-server|tls-ca)fR", page, re.MULTILINE)}

@@ -70,11 +70,5 @@ def test_an_undo_leaves_out_a_znode_whose_parent_is_now_ephemeral(start):
     run(testbed, *undo, "--config", testbed.server.config_path, says="/app/child: it is below a znode that is now ephemeral")
 
 
-def test_a_missing_source_or_target_is_a_usage_error(tmp_path, server):
-    for words, says in [
-        (("undo", "/app", "--deletion", "0x1..0x2", "--server", server.address), "give the source of the history"),
-        (("restore", "--path", "/app", "--server", server.address), "give the history to restore from"),
-        (("restore", server.data_dir, "--path", "/app"), "give the servers to write to"),
-        (("restore", server.data_dir, "--data-dir", "new", "--server", server.address), "--path"),
-    ]:
-        paddock(tmp_path, *words, code=2, says=says)
+def test_a_whole_restore_takes_no_server(tmp_path, server):
+    paddock(tmp_path, "restore", server.data_dir, "--data-dir", "new", "--server", server.address, code=2, says="--path")

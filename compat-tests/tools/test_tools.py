@@ -81,7 +81,6 @@ def test_all_commands_take_the_same_connection_options(server, tmp_path):
     paddock("backup", "--data-dir", server.data_dir, tmp_path / "backups", env=wrong)
     paddock("backup", "--data-dir", server.data_dir, "--server", server.address, tmp_path / "backups", code=2)
     assert "standalone server" in paddock("backup", tmp_path / "backups", env=variable, code=2)
-    assert "give a source" in paddock("backup", tmp_path / "backups", code=2)
     (tmp_path / "empty").write_text("\n")
     assert "is empty" in cli(server, "--sasl-user", "a", "--sasl-password-file", tmp_path / "empty", "ls", "/", code=2)
 

@@ -17,6 +17,7 @@ use super::identity::{INSTANCE_PREFIX, instance_id};
 use super::mntr::write_mntr;
 use super::view::{ConfView, HealthView, Mode, ServerView};
 use super::word::{Whitelist, Word};
+use crate::findings::{self, Code, Finding};
 
 /// Answer of most words while the server does not serve.
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
@@ -121,7 +122,10 @@ fn write_serving(out: &mut String, word: Word, view: &dyn ServerView) -> fmt::Re
 }
 
 fn write_findings(out: &mut String, view: &dyn ServerView) -> fmt::Result {
-    let findings = view.health().map(HealthView::into_findings).unwrap_or_default();
+    let is_restart_pending = findings::current().iter().any(|finding| finding.code == Code::RestartPending);
+    let mut findings = view.health().map(HealthView::into_findings).unwrap_or_default();
+    // Anyone can ask, so the text names no keys.
+    findings.extend(is_restart_pending.then(|| Finding::new(Code::RestartPending, "a restart is pending after a reload").to_string()));
     writeln!(out, "Findings: {}", findings.len())?;
     findings.iter().try_for_each(|finding| writeln!(out, "Finding: {finding}"))
 }

@@ -2,11 +2,14 @@
 
 use clap::Subcommand;
 
-use super::{archive, backup, history, manage, offline, restore};
+use super::locate::WithServerOptions;
+use super::{archive, backup, ensemble, history, manage, offline, restore};
 use crate::{bench, manual, shell};
 
 #[expect(missing_docs, reason = "clap would show doc comments in place of the help of the program and of each command")]
 #[derive(Subcommand)]
+// Only the selected command builds its options. The doc comment of its argument struct is its description.
+#[command(defer = true)]
 pub enum ProgramCommand {
     /// Runs a server.
     ///
@@ -17,7 +20,7 @@ pub enum ProgramCommand {
     /// FILE is a zoo.cfg. Without FILE, the server listens on port 2181 and keeps its data in ./data.
     /// `-Dzookeeper.KEY=VALUE` in the environment variables SERVER_JVMFLAGS, JVMFLAGS, KAFKA_OPTS and JAVA_TOOL_OPTIONS sets a key, as with
     /// ZooKeeper; the file takes precedence. zookeeper-env.sh and java.env in ZOOCFGDIR, or in FILE's directory, are read first.
-    /// RUST_LOG sets the log level, e.g. RUST_LOG=debug.
+    /// RUST_LOG sets the log level, e.g. RUST_LOG=debug. PADDOCK_LOG_FORMAT=json writes the log as JSON.
     ///
     /// Exit codes: 0 stopped, 1 unexpected error, 2 bad arguments or configuration, 3 data directory cannot be used,
     /// 14 election port cannot be used.
@@ -30,29 +33,30 @@ pub enum ProgramCommand {
         in_place_of: Vec<String>,
     },
     Dev(paddock_dev::Arguments),
-    /// Measures the throughput and latency of a ZooKeeper-compatible ensemble.
-    Bench(Box<bench::Arguments>),
+    Bench(Box<WithServerOptions<bench::Arguments>>),
     Agent(paddock_agent::Arguments),
     #[command(flatten)]
-    Tool(paddock_agent::Tool),
-    Backup(Box<backup::Arguments>),
-    Archive(Box<archive::ArchiveArguments>),
+    Tool(WithServerOptions<paddock_agent::Tool>),
+    Backup(Box<WithServerOptions<backup::Arguments>>),
+    Archive(Box<WithServerOptions<archive::ArchiveArguments>>),
     Restore(Box<restore::RestoreArguments>),
     Undo(Box<history::UndoArguments>),
-    History(history::HistoryArguments),
-    Changes(history::ChangesArguments),
-    /// Checks an ensemble before and during its migration from ZooKeeper to Paddock.
-    Migrate(offline::MigrateArguments),
+    History(WithServerOptions<history::HistoryArguments>),
+    Changes(WithServerOptions<history::ChangesArguments>),
+    Migrate(WithServerOptions<offline::MigrateArguments>),
     Switch(manage::Switch),
-    Cli(Box<shell::Arguments>),
-    Status(manage::Status),
-    Top(Box<manage::Top>),
-    Sessions(manage::Sessions),
-    ExpireSession(manage::ExpireSession),
+    Cli(Box<WithServerOptions<shell::Arguments>>),
+    Status(WithServerOptions<manage::Status>),
+    Top(Box<WithServerOptions<manage::Top>>),
+    Sessions(WithServerOptions<manage::Sessions>),
+    ExpireSession(WithServerOptions<manage::ExpireSession>),
     Config(manage::ShowSettings),
     Purge(manage::Purge),
-    Scrub(manage::Scrub),
-    TransferLeader(manage::TransferLeader),
+    Scrub(WithServerOptions<manage::Scrub>),
+    TransferLeader(WithServerOptions<manage::TransferLeader>),
+    Reload(WithServerOptions<manage::Reload>),
+    Member(Box<ensemble::MemberArguments>),
+    Restart(Box<ensemble::RestartArguments>),
     Initialize(manage::Initialize),
     EntryPoint(paddock_image::Arguments),
     /// Prints the version of Paddock, and the version of ZooKeeper that clients see.
@@ -60,13 +64,13 @@ pub enum ProgramCommand {
         /// Prints the optional features instead: disk-store, or nothing.
         #[arg(long)]
         features: bool,
+        /// Prints the versions and the features as JSON.
+        #[arg(long)]
+        json: bool,
     },
     Completions(manual::Completions),
     Man(manual::Pages),
-    /// Prints and checks transaction logs.
     Log(offline::LogArguments),
-    /// Prints, checks, compares and converts snapshots.
     Snapshot(offline::SnapshotArguments),
-    /// Diagnoses and repairs data files that prevent a server from starting.
     Repair(offline::RepairArguments),
 }

@@ -9,13 +9,16 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory, Parser};
 
+use super::ProgramCommand;
 use super::archive::is_url;
-use super::{ProgramCommand, locate};
 use crate::console::characters::escaped;
 use paddock_properties::flags::client_properties;
 
 /// The commands and IDs of the path arguments that also take a URL.
-const TAKES_URL: [(&str, &str); 6] = [
+const TAKES_URL: [(&str, &str); 9] = [
+    ("backup", "folder"),
+    ("backup list", "folder"),
+    ("backup verify", "folder"),
     ("archive", "target"),
     ("archive list", "archive"),
     ("archive verify", "archive"),
@@ -44,10 +47,10 @@ struct Arguments {
     command: ProgramCommand,
 }
 
-/// The definition of all commands.
+/// The definition of all commands. A command has its options and its description only after it was parsed or built.
 #[must_use]
 pub fn definition() -> Command {
-    locate::with_config_option(Arguments::command())
+    Arguments::command()
 }
 
 /// Parses `words`, which begin with the program's name. `program` is the [`definition`].
@@ -74,6 +77,27 @@ pub fn parse(program: &mut Command, words: &[OsString]) -> Result<ArgMatches, cl
     Ok(all)
 }
 
+/// The names of the selected command and its subcommands, each with its matches.
+pub fn levels(program: &ArgMatches) -> impl Iterator<Item = (&str, &ArgMatches)> {
+    std::iter::successors(program.subcommand(), |(_, outer)| outer.subcommand())
+}
+
+/// Whether the command prints JSON, so that its errors must be JSON too.
+#[must_use]
+pub fn wants_json(program: &ArgMatches) -> bool {
+    levels(program).any(|(name, matches)| {
+        let is_shell_format = name == "cli" && matches.get_raw("output").is_some_and(|mut format| format.any(|format| format == "json"));
+        is_shell_format || matches!(matches.try_get_one::<bool>("json"), Ok(Some(true)))
+    })
+}
+
+/// Inserts `option` directly after the last subcommand, because later words may belong to a child program.
+pub fn insert_option(words: &mut Vec<OsString>, program: &ArgMatches, option: OsString) {
+    let position = |after: usize, (name, _): (&str, _)| after + 1 + words[after + 1..].iter().position(|word| word == name).unwrap_or(0);
+    let last = levels(program).fold(0, position);
+    words.insert(last + 1, option);
+}
+
 /// Explains what is wrong with one argument of the command `name`.
 fn slip(name: &str, argument: &Arg, matches: &ArgMatches) -> Option<String> {
     let id = argument.get_id().as_str();
@@ -87,9 +111,8 @@ fn slip(name: &str, argument: &Arg, matches: &ArgMatches) -> Option<String> {
     let is_path = matches.try_get_many::<PathBuf>(id).is_ok() || (name, id) == ("server", "arguments");
     if is_path && !TAKES_URL.contains(&(name, id)) {
         let url = values.find(|value| is_url(&value.to_string_lossy()))?.to_string_lossy();
-        let archive = if (name, id) == ("backup", "folder") { " Only `paddock archive` writes to object stores." } else { "" };
         let url = escaped(&url, false);
-        return Some(format!("'{argument}' takes a local path, but {url} is a URL.{archive} If it is meant as a path, put ./ before it"));
+        return Some(format!("'{argument}' takes a local path, but {url} is a URL. If it is meant as a path, put ./ before it"));
     }
     // clap's `requires` cannot express this, because it would also apply to the variables, which are often exported for all commands.
     let is_connection_option = argument.get_env().is_some() || id == "session_timeout";

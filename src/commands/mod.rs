@@ -4,6 +4,7 @@ pub mod archive;
 pub mod backup;
 mod command;
 pub mod command_line;
+pub mod ensemble;
 pub mod history;
 pub mod locate;
 pub mod manage;

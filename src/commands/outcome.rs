@@ -90,7 +90,7 @@ pub(crate) fn finish(result: Result<BackupReport>, json: bool) -> ExitCode {
         Ok(report) => report.print(json, ExitCode::SUCCESS),
         Err(failure) => {
             console::status("");
-            console::message(format_args!("paddock: {}", printable(&failure.to_string())));
+            console::error(printable(&failure.to_string()));
             match failure {
                 BackupError::Arguments(_) => ExitCode::from(INVALID_INVOCATION),
                 BackupError::Gone(_) => ExitCode::from(FEED_IS_GONE),

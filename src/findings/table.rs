@@ -151,7 +151,9 @@ impl FindingTable {
     }
 
     pub(super) fn current(&self) -> Vec<Finding> {
-        self.entries.values().filter(|entry| entry.is_shown).map(FindingState::finding).collect()
+        // The operator who has just reloaded must not see the state from before the reload, which lasts until the next tick.
+        let is_shown = |entry: &&FindingState| if entry.latest.code == Code::RestartPending { !entry.has_ended } else { entry.is_shown };
+        self.entries.values().filter(is_shown).map(FindingState::finding).collect()
     }
 }
 

@@ -7,6 +7,10 @@ use crate::launcher::PADDOCK;
 
 #[test]
 fn the_file_of_a_read_only_container_is_named() {
+    // The commands would use the server of an installed package.
+    if std::path::Path::new("/etc/paddock/zoo.cfg").exists() {
+        return;
+    }
     let data = tempfile::tempdir().expect("a directory");
     let file = data.path().join("conf/zoo.cfg");
     fs::create_dir(data.path().join("conf")).and_then(|()| fs::write(&file, "")).expect("writable");

@@ -234,7 +234,7 @@ fn the_commands_need_the_authorization_of_the_admin_server() {
     }
     member.says("sessions lock", 2, "expected a znode path");
     member.says("expire-session 0xg", 2, "expected a session id");
-    member.says("status --ensemble --server 127.0.0.1:1", 2, "--admin-server");
+    member.says("status --ensemble --server 127.0.0.1:1", 2, "given twice");
 }
 
 #[test]

@@ -55,7 +55,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
     match run_all(arguments) {
         Ok((result, is_successful)) => console::finish(result, if is_successful { ExitCode::SUCCESS } else { ExitCode::FAILURE }),
         Err(error) => {
-            console::message(format_args!("paddock: {error}"));
+            console::error(&error);
             if matches!(error, BenchError::Argument { .. } | BenchError::Servers(_)) {
                 ExitCode::from(INVALID_INVOCATION)
             } else {

@@ -107,6 +107,12 @@ impl Address {
         self.logins.iter().any(|login| login.contains(' '))
     }
 
+    /// The host and the port of the URL.
+    #[must_use]
+    pub fn host(&self) -> &Host {
+        &self.host
+    }
+
     /// Whether this is a local socket.
     #[must_use]
     pub fn is_local(&self) -> bool {

@@ -31,6 +31,7 @@ const TRIAL_LIMIT: Duration = Duration::from_secs(5);
 const HOST_NAME_LIMIT: Duration = Duration::from_secs(2);
 
 static OF_PROCESS: OnceLock<LocalServer> = OnceLock::new();
+static CREDENTIALS: OnceLock<SessionArguments> = OnceLock::new();
 
 type Properties = BTreeMap<String, String>;
 
@@ -191,9 +192,17 @@ fn login(connect: &ConnectArguments, hosts: &[Host], transport: Transport, flags
     given.inspect(|_| console::message(format_args!("paddock: warning: ignoring the SASL settings in the JVM flags: {why}")))
 }
 
-/// The connection settings in the environment, for a command that has no connection options.
+/// Records the credential options of this process's command, which already include their variables.
+pub fn set_credentials(session: SessionArguments) {
+    let _ = CREDENTIALS.set(session);
+}
+
+/// The credentials of [`set_credentials`], or else those in the environment, for code that does not declare these options itself.
 #[must_use]
 pub fn from_variables() -> SessionArguments {
+    if let Some(session) = CREDENTIALS.get() {
+        return session.clone();
+    }
     let matches = SessionArguments::augment_args(Command::new("paddock")).try_get_matches_from(["paddock"]);
     matches.and_then(|matches| SessionArguments::from_arg_matches(&matches)).unwrap_or_else(|error| {
         let why = error.to_string();
@@ -205,7 +214,7 @@ pub fn from_variables() -> SessionArguments {
     })
 }
 
-/// The session options of a command that has no `--auth`, and takes only its variable.
+/// The session options of a command that does not declare `--auth` itself.
 #[must_use]
 pub fn session_options(transport: &Transport, deadline: Instant) -> session::Options {
     let auth = from_variables().credentials().unwrap_or_default();

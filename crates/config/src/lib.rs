@@ -40,6 +40,7 @@ pub use error::{ConfigError, Problem, Reason};
 pub use http::HttpSettings;
 pub use jvm_flags::why_flag_is_ignored;
 pub use jvm_flags::{environment, has_jvm_option, is_flag_difference, jvm_properties, key_of_property};
+pub use keys::effective::EffectiveSetting;
 pub use keys::{Agreement, SharedSetting, SharedValue, reloadable_keys, shared_settings};
 pub use members::{HostPort, Member, MemberAddress, MemberError, Members, Role, parse_member};
 pub use memory::limit_bytes as system_memory_bytes;

@@ -9,6 +9,7 @@ use paddock_console::named_files;
 
 use super::config::Config;
 use super::error::{ConfigError, Problem, Reason, Refusal};
+use super::keys::effective::GivenSetting;
 use super::keys::inert;
 use super::members::{Members, Role};
 use super::notice::{Level, Notice, Origin};
@@ -48,6 +49,8 @@ pub struct Examined {
     pub problems: Vec<Problem>,
     /// Notices for the operator.
     pub notices: Vec<Notice>,
+    /// Like `values`, but in the order of precedence, with their origins, and with the lines of a dynamic file.
+    pub(crate) given: Vec<GivenSetting>,
 }
 
 /// The value of a key, and where it was set.
@@ -117,9 +120,9 @@ pub fn examine_without_hanging(file: &Path, environment: &[(String, String)]) ->
 
 fn examined(mut builder: Builder) -> Examined {
     builder.complete();
-    let Builder { config, members, seen, problems, notices, .. } = builder;
+    let Builder { config, members, seen, given, problems, notices, .. } = builder;
     let values = seen.into_texts();
-    Examined { members, config, values, problems, notices }
+    Examined { members, config, values, problems, notices, given }
 }
 
 /// Returns the error or notice for a setting whose effect differs from ZooKeeper's, or `None` if the effect is the same.
@@ -188,6 +191,7 @@ struct Builder {
     limits_disk_wait: bool,
     suggestion_count: usize,
     seen: Seen,
+    given: Vec<GivenSetting>,
     problems: Vec<Problem>,
     notices: Vec<Notice>,
 }
@@ -203,6 +207,7 @@ impl Builder {
             limits_disk_wait: false,
             suggestion_count: 0,
             seen: Seen::default(),
+            given: Vec::new(),
             problems: Vec::new(),
             notices: Vec::new(),
         }
@@ -274,7 +279,7 @@ impl Builder {
         }
     }
 
-    /// Keeps only the last value of each key, and reports duplicates.
+    /// Keeps and records only the last value of each key, and reports duplicates.
     fn last_of_each(&mut self, all: Vec<(String, Value)>) -> Vec<(String, Value)> {
         let mut last: BTreeMap<&str, usize> = BTreeMap::new();
         for (index, (key, value)) in all.iter().enumerate() {
@@ -295,7 +300,11 @@ impl Builder {
             }
         }
         let counting: std::collections::BTreeSet<usize> = last.into_values().collect();
-        all.into_iter().enumerate().filter(|(index, _)| counting.contains(index)).map(|(_, setting)| setting).collect()
+        let kept: Vec<_> = all.into_iter().enumerate().filter(|(index, _)| counting.contains(index)).map(|(_, setting)| setting).collect();
+        let given =
+            |(key, value): &(String, Value)| GivenSetting { key: key.clone(), text: value.text.clone(), origin: value.origin.clone() };
+        self.given.extend(kept.iter().map(given));
+        kept
     }
 
     fn take(&mut self, key: &str, value: &Value) {

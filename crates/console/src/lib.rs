@@ -25,6 +25,30 @@ pub mod value_diff;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Receives a diagnostic message, and whether it is an error.
+pub type MessageSink = fn(&str, bool);
+
+static SINK: OnceLock<MessageSink> = OnceLock::new();
+static IS_JSON: AtomicBool = AtomicBool::new(false);
+
+/// Passes all later messages to `sink` instead of standard error, for a daemon whose log has a fixed format.
+pub fn redirect_messages(sink: MessageSink) {
+    SINK.get_or_init(|| sink);
+}
+
+/// Makes each later error a line `{"error": TEXT}`, and each other message a line `{"message": TEXT}`.
+pub fn use_json() {
+    IS_JSON.store(true, Ordering::Relaxed);
+}
+
+/// Whether [`use_json`] was called.
+#[must_use]
+pub fn is_json() -> bool {
+    IS_JSON.load(Ordering::Relaxed)
+}
 
 /// Writes to standard output. Returns `false` if the reader has closed the pipe, so that the command can stop.
 ///
@@ -46,10 +70,7 @@ pub fn print_bytes(bytes: &[u8]) -> io::Result<bool> {
 pub fn finish(result: impl Display, code: ExitCode) -> ExitCode {
     match print(result) {
         Ok(_) => code,
-        Err(error) => {
-            message(format_args!("paddock: cannot write the result to standard output: {error}"));
-            ExitCode::FAILURE
-        }
+        Err(error) => fail(format_args!("cannot write the result to standard output: {error}"), ExitCode::FAILURE),
     }
 }
 
@@ -66,14 +87,35 @@ pub fn progress(text: impl Display) {
 
 /// Writes a line to standard error. Write errors are ignored, so that a diagnostic message cannot make the command fail.
 pub fn message(text: impl Display) {
-    // One write call, so that lines of two processes on one terminal do not mix.
-    let _ = io::stderr().write_all(format!("{text}\n").as_bytes());
+    emit(&text.to_string(), false);
+}
+
+/// Prints an error to standard error.
+pub fn error(why: impl Display) {
+    emit(&if is_json() { why.to_string() } else { format!("paddock: {why}") }, true);
 }
 
 /// Prints a command's error to standard error, and returns `code` as its exit status.
 pub fn fail(why: impl Display, code: impl Into<ExitCode>) -> ExitCode {
-    message(format_args!("paddock: {why}"));
+    error(why);
     code.into()
+}
+
+/// Like [`message`], for a line that the caller has already formatted as text or JSON.
+pub fn formatted_message(line: &str) {
+    // One write call, so that lines of two processes on one terminal do not mix.
+    let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
+}
+
+fn emit(text: &str, is_error: bool) {
+    match SINK.get() {
+        Some(sink) => sink(text, is_error),
+        None if is_json() => {
+            let key = if is_error { "error" } else { "message" };
+            formatted_message(&characters::json_escaped(&serde_json::json!({ key: text }).to_string(), false));
+        }
+        None => formatted_message(text),
+    }
 }
 
 /// Shows a status line on standard error, which the next call replaces. An empty text clears the line. Does nothing if standard error is

@@ -97,9 +97,9 @@ pub fn with_two_dashes(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsS
     while let Some(word) = arguments.get(at).and_then(|word| word.to_str()).filter(|word| word.starts_with('-')) {
         let name = word.trim_start_matches('-');
         let option = known.get_arguments().find(|option| option.get_long() == Some(name));
-        // `--config` is not in `known`, because the main binary adds that option.
-        let takes_value =
-            word == "--config" || option.is_some_and(|option| option.get_action().takes_values() && !option.is_require_equals_set());
+        // These options are not in `known`, because the main binary adds them.
+        let takes_value = matches!(word, "--config" | "--admin-server")
+            || option.is_some_and(|option| option.get_action().takes_values() && !option.is_require_equals_set());
         if option.is_some() && !word.starts_with("--") {
             arguments[at] = format!("--{name}").into();
         }

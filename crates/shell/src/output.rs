@@ -266,7 +266,7 @@ impl Output {
         let text = printable(text.as_bytes());
         match &mut self.captured {
             Some((_, err)) => err.extend_from_slice(format!("{text}\n").as_bytes()),
-            None => console::message(text),
+            None => console::formatted_message(&text),
         }
     }
 }

@@ -3,6 +3,7 @@
 //! Scripts read these documents too: the keys, and whether an unset key is null or absent, must not change. Readers ignore unknown keys.
 
 pub(crate) mod ensemble;
+pub(crate) mod reload;
 pub(crate) mod top;
 
 use serde::{Deserialize, Serialize};

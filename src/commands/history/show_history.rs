@@ -9,9 +9,9 @@ use super::options::{time_option, znode_path};
 use super::past::{Past, place_of};
 use crate::client::target;
 use crate::client::tls_args::TlsArguments;
-use crate::commands::backup::args::{DataPaths, missing_source};
+use crate::commands::backup::args::DataPaths;
 use crate::commands::locate::ADMIN_VARIABLE;
-use crate::commands::outcome::{BackupReport, Result};
+use crate::commands::outcome::{BackupError, BackupReport, Result};
 use crate::console;
 use crate::console::quoting::quoted;
 use crate::history::difference;
@@ -152,7 +152,7 @@ pub(crate) fn show(arguments: &HistoryArguments) -> Result<BackupReport> {
             let place = match (&arguments.from, &arguments.admin_server) {
                 (Some(place), _) => place.clone(),
                 (None, Some(urls)) => place_of(urls, &session)?,
-                (None, None) => return Err(missing_source("give --config, --admin-server or --from")),
+                (None, None) => return Err(BackupError::Arguments("give --config, --admin-server or --from".to_owned())),
             };
             (Past::open(&place, &session)?, format!("--from {} --server HOSTS", quoted(&place.to_string_lossy())))
         }

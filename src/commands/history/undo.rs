@@ -12,7 +12,7 @@ use super::lost_acls::LostAcl;
 use super::options::znode_path;
 use super::past::{Past, place_of};
 use crate::client::connect_args::SessionArguments;
-use crate::commands::backup::args::{DataPaths, missing_source};
+use crate::commands::backup::args::DataPaths;
 use crate::commands::locate::{ADMIN_VARIABLE, IsServerFromVariable, check_restore_target};
 use crate::commands::outcome::{BackupError, BackupReport, Result, printable};
 use crate::console;
@@ -203,7 +203,7 @@ fn open(arguments: &UndoArguments) -> Result<(Past, Servers)> {
         (None, Some(urls), _) => Past::open(&place_of(urls, session)?, session)?,
         (None, None, Some(paths)) => Past::of_server(paths)?,
         (None, None, None) => {
-            return Err(missing_source("give the source of the history: --config, --admin-server or --from"));
+            return Err(BackupError::Arguments("give the source of the history: --config, --admin-server or --from".to_owned()));
         }
     };
     if let Past::Member(source) = &past

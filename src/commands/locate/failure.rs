@@ -7,6 +7,8 @@ use serde::Deserialize;
 
 use crate::client::admin_server::{AUTHORIZATION, Address, AnswerHead};
 use crate::client::cause::ConnectionCause;
+use crate::client::connect_args::SessionArguments;
+use crate::client::target;
 use crate::console::characters::escaped;
 
 /// Works with every configuration, including Kerberos.
@@ -108,14 +110,14 @@ pub(crate) fn explain(address: &Address, failure: AdminFailure<'_>) -> String {
 }
 
 fn login_advice(address: &Address, code: Option<RefusalCode>) -> String {
-    let is_set = |name: &str| std::env::var_os(name).is_some();
-    let has_password = ["PADDOCK_AUTH", "PADDOCK_SASL_PASSWORD", "PADDOCK_SASL_PASSWORD_FILE"].into_iter().any(is_set);
-    let form = match has_password && !is_set("PADDOCK_AUTH") {
+    let SessionArguments { auth, connect, .. } = target::from_variables();
+    let has_password = !auth.is_empty() || connect.sasl.sasl_password.is_some() || connect.sasl.sasl_password_file.is_some();
+    let form = match has_password && auth.is_empty() {
         true => "'sasl BASE64', with USER:PASSWORD in Base64, or 'digest USER:PASSWORD' for a digest user",
         false => "'digest USER:PASSWORD'",
     };
     let alternative = if code == Some(RefusalCode::AdministratorOnly) { "" } else { "as a user with all permissions on / or " };
-    if is_set(AUTHORIZATION) {
+    if std::env::var_os(AUTHORIZATION).is_some() {
         format!("Correct or unset {AUTHORIZATION}, which replaces all other credentials and has the form {form}")
     } else if has_password && !address.offers_password() {
         format!(
@@ -124,7 +126,7 @@ fn login_advice(address: &Address, code: Option<RefusalCode>) -> String {
         )
     } else {
         format!(
-            "Authenticate with --tls-cert, PADDOCK_SASL_USER, PADDOCK_AUTH=digest:USER:PASSWORD or {AUTHORIZATION}={form}, \
+            "Authenticate with --tls-cert, --sasl-user, PADDOCK_AUTH=digest:USER:PASSWORD or {AUTHORIZATION}={form}, \
              {alternative}as an administrator (paddock.admin.identities or superDigest)"
         )
     }

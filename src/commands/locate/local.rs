@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use super::LocateError;
 use super::same_ensemble::is_on_this_host;
 use crate::admin::local_access;
 use crate::client::admin_server::Address;
@@ -68,6 +69,12 @@ pub(crate) fn client_port(settings: &Config, connect: &ConnectArguments, usage: 
     let (host, is_tls) = LocalPorts::of(settings).choose(connect.tls.is_on()).ok_or("it has no client port")?;
     let transport = target::transport(connect, std::slice::from_ref(&host), Some(&describe(Some(settings), &host, is_tls)), usage)?;
     Ok((host, transport))
+}
+
+/// The client port of the server with the configuration `file`, and whether that port uses TLS.
+pub(super) fn client_port_in(file: &Path, settings: &Config, wants_tls: bool) -> Result<(Host, bool), LocateError> {
+    let missing = || LocateError::Config(format!("{} has no client port; name another member with --server", file.display()));
+    LocalPorts::of(settings).choose(wants_tls).ok_or_else(missing)
 }
 
 /// The host and port of a listener, or `None` if it is bound to all addresses.

@@ -1,13 +1,15 @@
 //! How commands find a server: by its `zoo.cfg`, by an option, by a variable, or on this host.
 //!
-//! This module chooses the address. `client::target` adds the transport and the credentials, and `explain` words the failures.
+//! `rule` chooses among these, and this module turns the choice into an address. `client::target` adds the transport and the credentials, and `explain` words the failures.
 
 mod failure;
 pub(super) mod feed_members;
 mod local;
+mod options;
+mod other_port;
+mod rule;
 mod same_ensemble;
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -17,6 +19,9 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 pub(crate) use self::failure::{AdminFailure, ON_THE_HOST, explain};
 pub(crate) use self::local::{LocalPorts, bound_host, client_port, local_socket};
+pub(crate) use self::options::ServerArguments;
+pub use self::options::WithServerOptions;
+pub use self::rule::{ImpliedFile, ServerSearch};
 use self::same_ensemble::{EnsembleMatch, MEMBER_LIMIT};
 use crate::client::admin_server::{AUTHORIZATION, Address, Exchange};
 use crate::client::connect_args::{SERVER_VARIABLE, SessionArguments};
@@ -30,11 +35,8 @@ use crate::console;
 pub(crate) const ADMIN_VARIABLE: &str = "PADDOCK_ADMIN_SERVER";
 /// The default of `--admin-server` for commands that have one. It also reaches `::1`.
 pub(crate) const ADMIN_DEFAULT: &str = "127.0.0.1:8080";
-pub(crate) const GIVEN_TWICE: &str = "the server is given twice, by its zoo.cfg and by --server; give one";
 const NAME_THE_ADMIN_SERVER: &str =
     "Name the right AdminServer with --admin-server, without --config. Servers that share a host each need their own admin.serverPort";
-/// Commands that work with any ZooKeeper-compatible server and cannot read `zoo.cfg`. Their `--config` is translated to `--server` here.
-const CLIENT_COMMANDS: [&str; 6] = ["cli", "bench", "lock", "elect", "watch", "render"];
 /// The time limit for finding out what listens on the default port.
 const PROBE_LIMIT: Duration = Duration::from_secs(5);
 
@@ -52,7 +54,7 @@ pub enum LocateError {
 impl LocateError {
     /// Prints the error, and returns the command's exit status.
     pub fn report(&self) -> ExitCode {
-        console::message(format_args!("paddock: {self}"));
+        console::error(self);
         match self {
             Self::Arguments(_) => ExitCode::from(2),
             Self::Config(_) => ExitCode::FAILURE,
@@ -63,7 +65,7 @@ impl LocateError {
 // `--config`. These groups of options have no doc comment: clap would show it as the description of each command.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ConfigOption {
-    /// Connects to the server that this zoo.cfg configures. Takes precedence over PADDOCK_SERVER and PADDOCK_ADMIN_SERVER.
+    /// Connects to the server that this zoo.cfg configures. Takes precedence over the environment variables.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -290,13 +292,12 @@ fn enforce(verdict: EnsembleMatch, found: &str, named: &str, advice: &str) -> Re
 }
 
 /// Stops a command that would use the default client port, although the AdminServer variable names a different ensemble.
-pub(crate) fn check_default_client_port(tls: &TlsArguments) -> Result<(), LocateError> {
+fn check_default_client_port(tls: &TlsArguments) -> Result<(), LocateError> {
     let Some(urls) = variable(ADMIN_VARIABLE) else { return Ok(()) };
     let hosts = [Host { name: "localhost".to_owned(), port: servers::DEFAULT_PORT }];
     let session = target::with_variables(tls);
     let addresses: Vec<_> = urls.split(',').filter_map(|url| named_address(url, &session).ok()).collect();
-    let responds = |admin| same_ensemble::ask::<serde::de::IgnoredAny>(&admin, "identity", MEMBER_LIMIT).map(|_| admin);
-    match target::first_answer(addresses, MEMBER_LIMIT, responds).map(|admin| same_ensemble::compare(&admin, &hosts, None, tls)) {
+    match same_ensemble::first_responding(addresses, MEMBER_LIMIT).map(|admin| same_ensemble::compare(&admin, &hosts, None, tls)) {
         // The command itself reports a closed port.
         None | Some(EnsembleMatch::Stopped) => Ok(()),
         Some(verdict) => {
@@ -310,42 +311,4 @@ pub(crate) fn check_default_client_port(tls: &TlsArguments) -> Result<(), Locate
 pub(crate) fn check_restore_target(source: &Address, hosts: &[Host], tls: &TlsArguments) -> Result<(), LocateError> {
     let verdict = same_ensemble::compare(source, hosts, None, tls);
     enforce(verdict, &source.origin(), SERVER_VARIABLE, "Name the servers to write to with --server")
-}
-
-/// Adds the `--config` option to the subcommands that are ordinary ZooKeeper clients.
-#[must_use]
-pub fn with_config_option(program: Command) -> Command {
-    // Modify the subcommands in place, to preserve their order in the man page.
-    program.mut_subcommands(
-        |command| if CLIENT_COMMANDS.contains(&command.get_name()) { ConfigOption::augment_args(command) } else { command },
-    )
-}
-
-/// Translates a client subcommand's `--config` into the equivalent `--server` option, and makes the server's names and CAs
-/// known to this process.
-///
-/// # Errors
-/// When the file has no client port, the command line names a server too, or the default port belongs to another ensemble than the
-/// named one.
-pub fn server_option(program: &ArgMatches) -> Result<Option<OsString>, LocateError> {
-    let Some((name, matches)) = program.subcommand().filter(|(command, _)| CLIENT_COMMANDS.contains(command)) else { return Ok(None) };
-    let Some(file) = matches.get_one::<PathBuf>("config") else {
-        // `bench` also takes its servers as a positional argument.
-        let has_positional = matches!(matches.try_get_one::<String>("servers"), Ok(Some(_)));
-        if !has_positional && matches.value_source("server").is_none_or(|source| source == ValueSource::DefaultValue) {
-            check_default_client_port(&TlsArguments::from_arg_matches(matches).unwrap_or_default())?;
-        }
-        return Ok(None);
-    };
-    if matches.value_source("server") == Some(ValueSource::CommandLine) {
-        return Err(LocateError::Arguments(GIVEN_TWICE.to_owned()));
-    }
-    let tls = TlsArguments::from_arg_matches(matches).unwrap_or_default();
-    let wants_tls = if name == "cli" { tls.is_on_with(&paddock_properties::flags::client_properties()) } else { tls.is_on() };
-    let settings = examine(file)?.config;
-    let Some((host, is_tls)) = LocalPorts::of(&settings).choose(wants_tls) else {
-        return Err(LocateError::Config(format!("{} has no client port; name another member with --server", file.display())));
-    };
-    local::describe(Some(&settings), &host, is_tls || wants_tls).apply_to_process();
-    Ok(Some(format!("--server={host}").into()))
 }

@@ -88,6 +88,11 @@ pub(super) fn ask<T: DeserializeOwned>(admin: &Address, command: &str, silence_m
     serde_json::from_slice(&body).ok()
 }
 
+/// The first of these AdminServers that responds within `limit`.
+pub(super) fn first_responding(addresses: Vec<Address>, limit: Duration) -> Option<Address> {
+    target::first_answer(addresses, limit, move |admin| ask::<serde::de::IgnoredAny>(&admin, "identity", limit).map(|_| admin))
+}
+
 /// The rest of the line that starts with `prefix`, in the first answer to a four-letter word.
 fn value_of(hosts: &[Host], tls: &TlsArguments, word: &'static str, prefix: &'static str) -> Option<String> {
     let connect = ConnectArguments { tls: tls.clone(), ..ConnectArguments::default() };
@@ -190,7 +195,7 @@ fn have_other_ports(quorum: &[(String, u16)], lines: &[Host]) -> bool {
 }
 
 /// Whether one of `hosts` is among the `known` addresses, under any name.
-fn has_any(known: &[(String, u16)], hosts: &[Host]) -> bool {
+pub(super) fn has_any(known: &[(String, u16)], hosts: &[Host]) -> bool {
     let same_port =
         |host: &Host| Vec::from_iter(known.iter().filter(|(_, port)| *port == host.port).map(|(name, _)| (host.clone(), name.clone())));
     let pairs: Vec<_> = hosts.iter().flat_map(same_port).collect();

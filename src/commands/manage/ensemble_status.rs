@@ -18,7 +18,6 @@ use crate::admin::documents::ensemble::{LearnerState, MemberState, MemberStates}
 use crate::admin::reached_limit::ReachedLimit;
 use crate::admin::tolerance::{self, CheckOutcome, CheckedPair};
 use crate::admin::top::printable_json;
-use crate::client::connect_args::ConnectArguments;
 use crate::client::servers::Host;
 use crate::client::tls_args::TlsArguments;
 use crate::client::transport::Transport;
@@ -82,18 +81,13 @@ pub(super) struct EnsembleOptions {
     /// settings, or the leader rejects writes that add data, 4 no quorum.
     #[arg(id = "ensemble", long = "ensemble", conflicts_with_all = ["live", "no_version"])]
     pub(super) is_on: bool,
-    /// The AdminServers for --ensemble, of which the first reachable one is used. Defaults to PADDOCK_ADMIN_SERVER, or 127.0.0.1:8080.
-    #[arg(long, value_name = "URL,…", requires = "ensemble", conflicts_with_all = ["live", "no_version"])]
+    /// The AdminServers of the servers. With --ensemble, the first reachable one is used [default: 127.0.0.1:8080].
+    #[arg(long, value_name = "URL,…")]
     admin_server: Option<String>,
 }
 
 impl EnsembleOptions {
-    pub(super) fn run(&self, config: Option<&Path>, server: Option<String>, tls: &TlsArguments, is_json: bool) -> ExitCode {
-        if (ConnectArguments { server, ..ConnectArguments::default() }).has_server_option() {
-            let reason = "--ensemble uses the AdminServer, not the client port: replace --server with --config or --admin-server";
-            return console::fail(reason, super::INVALID_INVOCATION);
-        }
-        // clap must not read the variable, because plain `status` would then require `--ensemble` whenever it is set.
+    pub(super) fn run(&self, config: Option<&Path>, tls: &TlsArguments, is_json: bool) -> ExitCode {
         let urls = self.admin_server.clone().or_else(|| std::env::var(ADMIN_VARIABLE).ok());
         print(&AdminArguments::new(urls.as_deref(), tls), config, is_json)
     }

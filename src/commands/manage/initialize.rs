@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
+use serde_json::json;
 
 use super::examine;
+use crate::admin::top::printable_json;
 use crate::console;
 use crate::console::guarded;
 use crate::console::identity::{as_user, creator_of};
@@ -32,25 +34,40 @@ pub struct Initialize {
     /// Deletes this server's snapshots, transaction logs, disk store and myid. Data that no other server or backup has is lost.
     #[arg(long)]
     force: bool,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 /// Creates the directories, and prints what was done.
 pub fn initialize(arguments: &Initialize) -> ExitCode {
     let Some(storage) = examine(&arguments.config).map(|examined| examined.config.storage) else { return ExitCode::FAILURE };
+    // ZooKeeper's script prints its errors to standard output.
+    let fail = |said: &str, why: String| match arguments.json {
+        true => console::fail(why, ExitCode::FAILURE),
+        false => console::finish(format_args!("{said}{why}\n"), ExitCode::FAILURE),
+    };
+    let succeed = |said: &str| {
+        let [data_dir, log_dir] = [&storage.data_dir, &storage.data_log_dir].map(|dir| dir.to_string_lossy());
+        let result = json!({"data_dir": data_dir, "data_log_dir": log_dir, "myid": arguments.myid});
+        console::finish(if arguments.json { printable_json(&result) } else { said.to_owned() }, ExitCode::SUCCESS)
+    };
     if storage.data_dir.as_os_str().is_empty() {
-        return console::finish(format_args!("Unable to determine dataDir from {}\n", arguments.config.display()), ExitCode::FAILURE);
+        return fail("", format!("Unable to determine dataDir from {}", arguments.config.display()));
     }
     if !arguments.force && arguments.myid.is_none() && WaitingNote::read(&storage.data_dir).is_some_and(|note| note.is_first_start) {
-        return declare_new(&storage.data_dir);
+        return match declare_new(&storage.data_dir) {
+            Ok(()) => succeed("This empty member waits for no silent voter. Do the same on a quorum of the members.\n"),
+            Err(why) => console::fail(why, ExitCode::FAILURE),
+        };
     }
     let mut said = String::new();
     if arguments.force {
         said.push_str("Force enabled, data/txnlog directories will be re-initialized\n");
     }
-    let code = match make_with_store(&storage.data_dir, &storage.data_log_dir, &storage.store_dir(), arguments) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(why) => return console::finish(format_args!("{said}{why}\n"), ExitCode::FAILURE),
-    };
+    if let Err(why) = make_with_store(&storage.data_dir, &storage.data_log_dir, &storage.store_dir(), arguments) {
+        return fail(&said, why);
+    }
     match arguments.myid {
         Some(id) => said.push_str(&format!("Using myid of {id}\n")),
         None => {
@@ -58,17 +75,14 @@ pub fn initialize(arguments: &Initialize) -> ExitCode {
             said.push_str(&format!("No myid provided, be sure to specify it in {} if using non-standalone\n", file.display()));
         }
     }
-    console::finish(said, code)
+    succeed(&said)
 }
 
 /// Ends the wait of an empty member for running voters. The member may be running, and then reads the marker within a moment.
-fn declare_new(data_dir: &Path) -> ExitCode {
-    match as_user(creator_of(data_dir), || guarded::write(data_dir.join(MARKER_NAME), String::new())) {
-        Ok(()) => {
-            console::finish("This empty member waits for no silent voter. Do the same on a quorum of the members.\n", ExitCode::SUCCESS)
-        }
-        Err(error) => console::fail(format_args!("cannot write {}: {error}", data_dir.join(MARKER_NAME).display()), ExitCode::FAILURE),
-    }
+fn declare_new(data_dir: &Path) -> Result<(), String> {
+    let marker = data_dir.join(MARKER_NAME);
+    as_user(creator_of(data_dir), || guarded::write(&marker, String::new()))
+        .map_err(|error| format!("cannot write {}: {error}", marker.display()))
 }
 
 /// Like `make`, but also removes the disk store. Only the store's own files are deleted, because its directory may be a mount point.
@@ -137,7 +151,7 @@ mod tests {
     fn data_is_deleted_only_by_force() {
         let dir = tempfile::tempdir().expect("a directory");
         let (data_dir, log_dir, config) = (dir.path().join("data"), dir.path().join("log"), dir.path().join("zoo.cfg"));
-        let make = |myid, force| make(&data_dir, &log_dir, &Initialize { config: config.clone(), myid, force });
+        let make = |myid, force| make(&data_dir, &log_dir, &Initialize { config: config.clone(), myid, force, json: false });
         make(Some(3), false).expect("nothing is there");
         assert_eq!(fs::read_to_string(data_dir.join("myid")).expect("written"), "3\n");
         assert!(data_dir.join("initialize").exists() && log_dir.join("version-2").is_dir());

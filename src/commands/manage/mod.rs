@@ -13,6 +13,7 @@ mod identity;
 mod initialize;
 mod local_findings;
 mod purge;
+mod reload;
 mod scrub;
 mod sessions;
 mod settings;
@@ -24,6 +25,9 @@ mod transfer_leader;
 
 use std::process::ExitCode;
 
+use serde_json::json;
+
+use crate::admin::top::printable_json;
 use crate::config::{self, Examined};
 use crate::console;
 
@@ -36,6 +40,7 @@ pub(crate) use initialize::Initialize;
 pub use initialize::initialize;
 pub(crate) use purge::Purge;
 pub use purge::purge;
+pub(crate) use reload::Reload;
 pub(crate) use scrub::Scrub;
 pub use scrub::scrub;
 pub(crate) use sessions::{ExpireSession, Sessions};
@@ -55,7 +60,12 @@ const INVALID_INVOCATION: u8 = 2;
 
 /// Reads a `zoo.cfg`, even if its settings would prevent the server from starting.
 fn examine(file: &std::path::Path) -> Option<Examined> {
-    config::examine(file, &config::environment()).map_err(|error| console::message(format_args!("paddock: {error}"))).ok()
+    config::examine(file, &config::environment()).map_err(console::error).ok()
+}
+
+/// Prints an error without the program's name, for a text that begins with its file, or that scripts know from ZooKeeper.
+fn bare_error(text: impl std::fmt::Display) {
+    if console::is_json() { console::error(text) } else { console::message(text) }
 }
 
 /// Prints this binary's optional features, one per line. If the disk store is installed but cannot be loaded, reports why.
@@ -64,6 +74,13 @@ pub fn features() -> ExitCode {
         console::message(format_args!("paddock: no disk store: {}", paddock_engine::EngineError::Unavailable));
     }
     console::finish(format_args!("{}", if paddock_engine::IS_AVAILABLE { "disk-store\n" } else { "" }), ExitCode::SUCCESS)
+}
+
+/// Prints the version of Paddock, the version that clients see, and the optional features.
+pub fn version_as_json() -> ExitCode {
+    let features = Vec::from_iter(paddock_engine::IS_AVAILABLE.then_some("disk-store"));
+    let versions = json!({"version": env!("CARGO_PKG_VERSION"), "zookeeper_version": crate::admin::full_version(), "features": features});
+    console::finish(printable_json(&versions), ExitCode::SUCCESS)
 }
 
 /// Prints the release of ZooKeeper with which this server is compatible, and its own version, as `zkServer.sh version` does.

@@ -8,6 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use clap::Args;
 
 use super::{INVALID_INVOCATION, examine};
+use crate::admin::top::printable_json;
 use crate::commands::server_files::ServerFiles;
 use crate::config::Config;
 use crate::console;
@@ -43,6 +44,9 @@ pub struct Purge {
     /// Number of snapshots to keep, at least 3.
     #[arg(short = 'n', long, value_name = "COUNT")]
     count: usize,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 impl Purge {
@@ -60,7 +64,7 @@ impl Purge {
 /// Removes the files and prints their names.
 pub fn purge(arguments: &Purge) -> ExitCode {
     if arguments.count < COUNT_MIN {
-        console::message("count should be greater than or equal to 3");
+        super::bare_error("count should be greater than or equal to 3");
         return ExitCode::from(INVALID_INVOCATION);
     }
     let mut history_age_ms = Config::new(Path::new("."), 0).storage.history_age_ms;
@@ -89,7 +93,12 @@ pub fn purge(arguments: &Purge) -> ExitCode {
     if let Some(warning) = changed.and_then(|start_ms| history_warning(start_ms, history_age_ms)) {
         console::message(format_args!("paddock: warning: {warning}"));
     }
-    console::finish(removed, ExitCode::SUCCESS)
+    if arguments.json {
+        let paths = Vec::from_iter(removed.iter().map(|(path, _)| path.to_string_lossy()));
+        return console::finish(printable_json(&serde_json::json!({ "removed": paths })), ExitCode::SUCCESS);
+    }
+    let lines = Vec::from_iter(removed.iter().map(|(path, date)| format!("Removing file: {date}\t{}\n", path.display())));
+    console::finish(lines.concat(), ExitCode::SUCCESS)
 }
 
 /// Describes a history that a purge has cut to less than `age_ms`. `start_ms` is its new start, or `None` if no snapshot is left.
@@ -109,8 +118,8 @@ fn history_warning(start_ms: Option<i64>, age_ms: u64) -> Option<String> {
     })
 }
 
-/// Purges the files, and returns a line of output for each removed file.
-fn remove(server: &ServerFiles, count: usize) -> Result<String, String> {
+/// Purges the files, and returns the path and the date of each removed file.
+fn remove(server: &ServerFiles, count: usize) -> Result<Vec<(PathBuf, String)>, String> {
     let RecoveryOptions { snap_dir, log_dir, .. } = server.options();
     let data_dir = &server.data_dir;
     let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
@@ -137,7 +146,7 @@ fn remove(server: &ServerFiles, count: usize) -> Result<String, String> {
     let removed =
         purge_files(fs.as_ref(), &snap_dir, &log_dir, Retention::of_snapshots(count), &files).map_err(|error| error.to_string())?;
     let date = |path: &PathBuf| dates.iter().find(|(dated, _)| dated == path).map_or_else(String::new, |(_, date)| date.clone());
-    Ok(removed.iter().map(|path| format!("Removing file: {}\t{}\n", date(path), path.display())).collect())
+    Ok(removed.iter().map(|path| (path.clone(), date(path))).collect())
 }
 
 /// The files of the directories and when each was written.

@@ -5,10 +5,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use serde_json::json;
 
 use super::top::printable;
 use super::{admin_request, examine};
 use crate::admin::documents::ScrubReport;
+use crate::admin::top::printable_json;
 use crate::commands::locate::{AdminArguments, ZooCfg};
 use crate::console;
 use crate::storage::RealFileSystem;
@@ -36,6 +38,9 @@ Exit codes: 0 intact or repaired, 1 a check or a repair did not finish, 2 wrong 
 pub struct Scrub {
     #[command(flatten)]
     config: ZooCfg,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     admin: AdminArguments,
 }
@@ -43,48 +48,54 @@ pub struct Scrub {
 /// Waits for the answer of each server, and prints it.
 pub fn scrub(arguments: &Scrub) -> ExitCode {
     if let Some(file) = arguments.config.path() {
-        return scrub_by_files(file);
+        return scrub_by_files(file, arguments.json);
     }
     let addresses = match arguments.admin.addresses(None) {
         Ok(addresses) => addresses,
         Err(error) => return error.report(),
     };
-    let mut said = String::new();
+    let mut done = Vec::new();
+    let mut status = ExitCode::SUCCESS;
     for address in &addresses {
         let answer = admin_request::send_within(std::slice::from_ref(address), "POST", "scrub", SILENCE_MAX);
-        match answer.and_then(|answer| report(&answer.to_string())) {
-            Ok(text) => said.extend(text.lines().map(|line| format!("{}: {}\n", address.origin(), printable(line)))),
+        match answer.and_then(|answer| repairs(&answer.to_string())) {
+            Ok(repaired) => done.push((address.origin(), repaired)),
             Err(reason) => {
-                console::message(format_args!("paddock: a server has not finished a scrub: {}", printable(&reason)));
+                status = console::fail(format_args!("a server has not finished a scrub: {}", printable(&reason)), ExitCode::FAILURE);
                 // Stop here, because the next scrub could take a second member out of the quorum.
-                return console::finish(said, ExitCode::FAILURE);
+                break;
             }
         }
     }
-    console::finish(said, ExitCode::SUCCESS)
+    let block = |(server, repaired): &(String, Vec<String>)| lines(&format!("{server}: "), repaired);
+    console::finish(if arguments.json { to_json(&done) } else { done.iter().map(block).collect() }, status)
 }
 
 /// Requests the scrub through a file in the data directory, so that no AdminServer is needed.
-fn scrub_by_files(config: &Path) -> ExitCode {
+fn scrub_by_files(config: &Path, is_json: bool) -> ExitCode {
     let Some(data_dir) = examine(config).map(|examined| examined.config.storage.data_dir) else { return ExitCode::FAILURE };
     let answer = SCRUBS.ask(&RealFileSystem, &data_dir, &[], Duration::MAX).map_err(|error| match error {
         RequestError::NotRunning => "The server is not running; `paddock repair` checks the files of a stopped server".to_owned(),
         error => error.to_string(),
     });
-    match answer.and_then(|answer| report(&answer)) {
-        Ok(text) => console::finish(format_args!("{text}"), ExitCode::SUCCESS),
-        Err(reason) => {
-            console::message(format_args!("paddock: the server of {} has not finished a scrub. {reason}", data_dir.display()));
-            ExitCode::FAILURE
-        }
+    let server = format!("the server of {}", data_dir.display());
+    match answer.and_then(|answer| repairs(&answer)) {
+        Ok(repaired) => console::finish(if is_json { to_json(&[(server, repaired)]) } else { lines("", &repaired) }, ExitCode::SUCCESS),
+        Err(reason) => console::fail(format_args!("{server} has not finished a scrub. {reason}"), ExitCode::FAILURE),
     }
 }
 
-fn report(answer: &str) -> Result<String, String> {
-    let answer: ScrubReport = serde_json::from_str(answer).unwrap_or_default();
-    let Some(findings) = answer.findings else {
-        return Err(format!("The reason: {}", answer.error.as_deref().unwrap_or("its answer cannot be read")));
-    };
-    let repaired: String = findings.iter().map(|finding| format!("repaired: {finding}\n")).collect();
-    Ok(repaired + "files and tree are intact\n")
+fn repairs(answer: &str) -> Result<Vec<String>, String> {
+    let ScrubReport { findings, error } = serde_json::from_str(answer).unwrap_or_default();
+    findings.ok_or_else(|| format!("The reason: {}", error.as_deref().unwrap_or("its answer cannot be read")))
+}
+
+fn lines(prefix: &str, repaired: &[String]) -> String {
+    let lines = Vec::from_iter(repaired.iter().map(|finding| format!("{prefix}repaired: {}\n", printable(finding))));
+    format!("{}{prefix}files and tree are intact\n", lines.concat())
+}
+
+fn to_json(done: &[(String, Vec<String>)]) -> String {
+    let servers = Vec::from_iter(done.iter().map(|(server, repaired)| json!({"server": server, "repaired": repaired})));
+    printable_json(&json!({ "servers": servers }))
 }

@@ -10,6 +10,7 @@ use serde_json::json;
 use super::admin_request;
 use super::top::printable;
 use crate::admin::sessions::{SessionReport, SessionRow, parse_id, parse_path};
+use crate::admin::top::printable_json;
 use crate::client::admin_server::Address;
 use crate::commands::locate::{ADMIN_DEFAULT, AdminArguments, ConfigOption};
 use crate::console;
@@ -69,6 +70,9 @@ pub struct ExpireSession {
     /// The session id, as `paddock sessions` prints it.
     #[arg(value_parser = parse_id, allow_negative_numbers = true)]
     id: SessionId,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     config: ConfigOption,
     #[command(flatten)]
@@ -81,6 +85,7 @@ impl ExpireSession {
         let id = self.id;
         let send = |addresses: Vec<_>| admin_request::send(&addresses, "POST", &format!("expire_session?session={id}"));
         match self.admin.addresses(self.config.path()).map(send) {
+            Ok(Ok(_)) if self.json => console::finish(printable_json(&json!({"expired": id.to_string()})), ExitCode::SUCCESS),
             Ok(Ok(_)) => console::finish(format_args!("Expired session {id} and deleted its ephemeral znodes.\n"), ExitCode::SUCCESS),
             Ok(Err(reason)) => console::fail(format_args!("expiring session {id}: {reason}"), ExitCode::FAILURE),
             Err(error) => error.report(),
@@ -150,8 +155,9 @@ fn line([id, server, timeout, count, client]: [&str; 5]) -> String {
 fn block(row: &SessionRow, times: &Times) -> String {
     let server = row.server.map_or_else(|| "-".to_owned(), |id| id.to_string());
     let timeout = format!("{}s", f64::from(row.timeout_ms) / 1000.0);
-    let client = row.address.as_deref().unwrap_or("no known connection");
-    let mut text = line([&row.id, &server, &timeout, &row.ephemeral_count.to_string(), client]);
+    let encryption = row.is_tls.map_or("", |is_tls| if is_tls { " TLS" } else { " plaintext" });
+    let client = format!("{}{encryption}", row.address.as_deref().unwrap_or("no known connection"));
+    let mut text = line([&row.id, &server, &timeout, &row.ephemeral_count.to_string(), &client]);
     for znode in &row.ephemerals {
         text += &format!(
             "  created {}  {}{}\n",

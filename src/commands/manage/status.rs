@@ -19,7 +19,7 @@ use crate::client::target::{self, Usage};
 use crate::client::tls_args::TlsArguments;
 use crate::client::transport::Transport;
 use crate::client::words::{self, Answer};
-use crate::commands::locate::{GIVEN_TWICE, LocalPorts, LocateError, ZooCfg, check_default_client_port, client_port, local_socket};
+use crate::commands::locate::{LocalPorts, LocateError, ZooCfg, client_port, local_socket};
 use crate::config::{self, Examined};
 use crate::console;
 use crate::findings::Code;
@@ -43,7 +43,8 @@ Exit codes: 0 all servers are serving, 1 at least one is not, 2 invalid argument
 /// Prints the version, the mode and the current problems (findings) of servers.
 ///
 /// With a zoo.cfg, the command shows all findings of the server on this host, even without a quorum or a client port. If that server is
-/// down, the command says why it would not start. With --server, only problems of disks, CPUs and the network are shown.
+/// down, the command says why it would not start. With --server, only a pending restart and problems of disks, CPUs and the network
+/// are shown.
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = EXAMPLES)]
 pub struct Status {
@@ -131,7 +132,7 @@ struct Asked {
 /// Prints where each server is, its version and its mode.
 pub fn status(arguments: &Status) -> ExitCode {
     if arguments.ensemble.is_on {
-        return arguments.ensemble.run(arguments.config.path(), arguments.server.clone(), &arguments.tls, arguments.json);
+        return arguments.ensemble.run(arguments.config.path(), &arguments.tls, arguments.json);
     }
     let examined = match arguments.config.path().map(|file| config::examine_without_hanging(file, &config::environment())).transpose() {
         Ok(examined) => examined,
@@ -145,7 +146,7 @@ pub fn status(arguments: &Status) -> ExitCode {
     let all: Vec<_> = ports.into_iter().map(|(host, is_tls)| Asked::new(host, is_tls, arguments, examined.as_ref())).collect();
     for asked in &all {
         if let Some(why) = asked.error() {
-            console::message(format_args!("paddock: {}: {why}", asked.host));
+            console::error(format_args!("{}: {why}", asked.host));
         }
     }
     let all_serve = all.iter().all(|asked| matches!(asked.answer, Ok(SrvrAnswer::Serves { .. })));
@@ -176,12 +177,8 @@ impl Status {
     fn ports(&self, examined: Option<&Examined>) -> Result<Vec<(Host, bool)>, LocateError> {
         let connect = ConnectArguments { server: self.server.clone(), ..ConnectArguments::default() };
         match examined {
-            Some(_) if connect.has_server_option() => Err(LocateError::Arguments(GIVEN_TWICE.to_owned())),
             Some(examined) => Ok(Vec::from_iter(LocalPorts::of(&examined.config).choose(self.tls.is_on()))),
             None => {
-                if self.server.is_none() && self.wants_details() {
-                    check_default_client_port(&self.tls)?;
-                }
                 let (hosts, _) = servers::parse(connect.server()).map_err(|error| LocateError::Arguments(error.to_string()))?;
                 Ok(hosts.into_iter().map(|host| (host, self.tls.is_on())).collect())
             }
@@ -299,7 +296,7 @@ fn waiting(data_dir: &Path) -> Option<String> {
 }
 
 fn without_port(arguments: &Status, examined: Option<&Examined>) -> ExitCode {
-    console::message("paddock: no client port is configured");
+    console::error("no client port is configured");
     if arguments.json {
         return console::finish("{\"members\": []}\n", ExitCode::FAILURE);
     }
@@ -338,7 +335,7 @@ fn ask(host: &Host, transport: &Transport, arguments: &Status, findings: &mut Ve
             let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key));
             let mode = value("Mode: ").ok_or_else(|| "its answer to srvr has no mode: no ZooKeeper-compatible server".to_owned())?;
             let kind = Kind::parse(value("Zookeeper version: ").unwrap_or_default());
-            if matches!(kind, Kind::Paddock(_)) && mode != "standalone" {
+            if matches!(kind, Kind::Paddock(_)) {
                 ask_findings();
             }
             Ok(SrvrAnswer::Serves { mode: mode.to_owned(), kind })

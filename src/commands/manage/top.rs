@@ -126,7 +126,7 @@ pub fn top(arguments: &Top) -> ExitCode {
     };
     loop {
         let ask = |address| admin_request::send_within(address, "GET", &command, SILENCE_MAX).and_then(|report| arguments.text(&report));
-        let text = addresses.chunks(1).find_map(|one| ask(one).map_err(|reason| console::message(format_args!("paddock: {reason}"))).ok());
+        let text = addresses.chunks(1).find_map(|one| ask(one).map_err(console::error).ok());
         let Some(pause) = arguments.every else {
             return text.map_or(ExitCode::FAILURE, |text| console::finish(text, ExitCode::SUCCESS));
         };

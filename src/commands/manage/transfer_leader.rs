@@ -6,6 +6,7 @@ use clap::Args;
 
 use super::admin_request;
 use crate::admin::documents::TransferReport;
+use crate::admin::top::printable_json;
 use crate::commands::locate::{ADMIN_DEFAULT, AdminArguments, ConfigOption};
 use crate::console;
 
@@ -29,6 +30,9 @@ Exit codes: 0 done, 1 refused or no answer, 2 wrong arguments.";
 pub struct TransferLeader {
     /// The id of the new leader, as in its server.ID line [default: the first follower that has caught up].
     id: Option<u64>,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     config: ConfigOption,
     #[command(flatten)]
@@ -43,7 +47,8 @@ pub fn transfer_leader(arguments: &TransferLeader) -> ExitCode {
     };
     let command = arguments.id.map_or_else(|| "transfer_leader".to_owned(), |id| format!("transfer_leader?id={id}"));
     let answer = admin_request::send(&addresses, "POST", &command);
-    match answer.map(serde_json::from_value) {
+    match answer.map(serde_json::from_value::<TransferReport>) {
+        Ok(Ok(report)) if arguments.json => console::finish(printable_json(&serde_json::json!(report)), ExitCode::SUCCESS),
         Ok(Ok(TransferReport { previous_leader_id: previous, leader_id: leader, epoch, took_ms: ms })) => {
             console::finish(format_args!("server {leader} leads in epoch {epoch}, after server {previous} ({ms} ms)\n"), ExitCode::SUCCESS)
         }

@@ -237,6 +237,9 @@ pub(crate) struct SnapshotConvert {
     /// cannot load a snapshot that has a digest. Every version with every setting reads one without them.
     #[arg(long)]
     pub without_digest: bool,
+    /// Prints the name of the new file as JSON.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Arguments of one of ZooKeeper's own tools, as its script gets them.
@@ -247,7 +250,9 @@ pub(crate) struct JavaArguments {
     pub arguments: Vec<OsString>,
 }
 
-/// Diagnoses and repairs data files that keep a server from starting. Reports any data loss before it changes them.
+/// Diagnoses and repairs data files that prevent a server from starting.
+///
+/// It reports any data loss before it changes a file.
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = REPAIR_EXAMPLES)]
 pub struct RepairArguments {

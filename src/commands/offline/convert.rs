@@ -27,7 +27,7 @@ use crate::tree::stat::OwnerKind;
 
 /// Writes the converted file, and prints its path.
 pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotConvert, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
-    let SnapshotConvert { file, to, output, without_digest } = arguments;
+    let SnapshotConvert { file, to, output, without_digest, json } = arguments;
     let zxid = zxid_in_name(file).ok_or_else(|| {
         ToolError::Arguments("the name of the snapshot must be snapshot.ZXID: the zxid determines where log replay starts".to_owned())
     })?;
@@ -54,7 +54,8 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotConvert, printer: &mu
         }
         None => write_json(fs, file, original, &target)?,
     }
-    printer.print(&format!("{}\n", one_line(&target.to_string_lossy())))?;
+    let name = target.to_string_lossy();
+    printer.print(&if *json { json_line(&json!({ "file": name })) } else { format!("{}\n", one_line(&name)) })?;
     Ok(OK)
 }
 

@@ -24,7 +24,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &LogPrint, printer: &mut Print
         let mut log = LogReader::open(fs, file)?;
         let name = one_line(&file.to_string_lossy()).into_owned();
         if !log.has_magic()? {
-            console::message(format_args!("paddock: {name} is not a transaction log: it does not begin with ZKLG"));
+            console::error(format_args!("{name} is not a transaction log: it does not begin with ZKLG"));
             code = CORRUPT;
             continue;
         }
@@ -34,7 +34,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &LogPrint, printer: &mut Print
                 LogEntry::End(LogEnd::Clean { .. }) => break,
                 LogEntry::End(LogEnd::Broken { offset, reason }) => {
                     if !log.has_grown_at(offset)? {
-                        console::message(format_args!("paddock: {name} is corrupt at byte {offset}: {reason}"));
+                        console::error(format_args!("{name} is corrupt at byte {offset}: {reason}"));
                         code = CORRUPT;
                     }
                     break;
@@ -47,7 +47,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &LogPrint, printer: &mut Print
                 },
                 Ok(_) => {}
                 Err(error) => {
-                    console::message(format_args!("paddock: {name}: the record at byte {offset} is not a valid transaction: {error}"));
+                    console::error(format_args!("{name}: the record at byte {offset} is not a valid transaction: {error}"));
                     code = CORRUPT;
                 }
             }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use paddock_http::{Method, Request, Response, blocking};
 use paddock_tls::Refresh;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::Services;
 use super::authorization::require_control;
 use super::commands::{answer, failure, name_in};
 use super::json::{fields, fields_of};
+use crate::admin::documents::reload::{CertificateState, KeyChange, ReloadReport};
 use crate::admin::documents::{ScrubReport, TransferReport};
 use crate::admin::sessions::parse_id;
 use crate::config::Change;
@@ -96,7 +97,7 @@ impl Control {
             let operator = Operator::Client(request.peer.ip(), &identities);
             let (parameter, operation) = match action {
                 ControlAction::ExpireSession => return expire_session(&services, operator, &request),
-                ControlAction::Reload => return reloaded(&services.reloader.reload(operator)),
+                ControlAction::Reload => return reloaded(services.reloader.reload(operator)),
                 ControlAction::Scrub => return scrubbed(&services, operator),
                 ControlAction::Shed => return shed(&services, operator, &body),
                 ControlAction::TransferLeader => return transfer_leader(&services, operator, &request),
@@ -179,25 +180,23 @@ fn scrubbed(services: &Services, operator: Operator<'_>) -> Response {
     }
 }
 
-fn reloaded(Report { changes, warnings, certificates, errors }: &Report) -> Response {
-    let list = |changes: &[Change]| -> Value {
-        changes.iter().map(|Change { key, old, new }| json!({ "key": key, "old": old, "new": new })).collect()
-    };
+fn reloaded(Report { file, changes, warnings, certificates, errors }: Report) -> Response {
+    let list = |changes: Vec<Change>| changes.into_iter().map(|Change { key, old, new }| KeyChange { key, old, new }).collect();
     let state = |refresh: &Refresh| match refresh {
-        Refresh::Unchanged => "unchanged",
-        Refresh::Renewed => "renewed",
-        Refresh::Failed(_) => "failed",
+        Refresh::Unchanged => CertificateState::Unchanged,
+        Refresh::Renewed => CertificateState::Renewed,
+        Refresh::Failed(_) => CertificateState::Failed,
     };
-    let certificates: Map<_, _> = certificates.iter().map(|(name, refresh)| ((*name).to_owned(), state(refresh).into())).collect();
-    let body = json!({
-        "changed": list(&changes.changed),
-        "needs_restart": list(&changes.needs_restart),
-        "unchanged": changes.unchanged,
-        "no_effect": changes.no_effect,
-        "certificates": certificates,
-        "warnings": warnings,
-        "command": "reload",
-        "error": (!errors.is_empty()).then(|| errors.join("\n")),
+    let mut body = json!(ReloadReport {
+        file: file.map(|file| file.display().to_string()),
+        changed: list(changes.changed),
+        needs_restart: list(changes.needs_restart),
+        unchanged: changes.unchanged,
+        no_effect: changes.no_effect,
+        certificates: certificates.iter().map(|(name, refresh)| ((*name).to_owned(), state(refresh))).collect(),
+        warnings,
+        error: (!errors.is_empty()).then(|| errors.join("\n")),
     });
+    body["command"] = "reload".into();
     Response::json(if errors.is_empty() { 200 } else { 400 }, &body)
 }

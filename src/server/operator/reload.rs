@@ -27,6 +27,8 @@ pub(in crate::server) struct Source {
 
 #[derive(Default)]
 pub(in crate::server) struct Report {
+    /// The absolute path of the file that was applied.
+    pub(in crate::server) file: Option<PathBuf>,
     pub(in crate::server) changes: Changes,
     /// The configuration warnings that startup would log.
     pub(in crate::server) warnings: Vec<String>,
@@ -77,6 +79,7 @@ impl Reloader {
         self.apply(&next.config);
         let warnings = next.notices.iter().filter(|notice| notice.level == Level::Warn).map(ToString::to_string).collect();
         report_unknown_keys(&next);
+        report_pending_restart(&changes);
         source.running = next;
         let certificates = self.certificates.refresh(&self.node.stats.metrics);
         checks::repeat_after_reload(&self.node);
@@ -84,7 +87,8 @@ impl Reloader {
             Refresh::Failed(error) => Some(format!("the old {name} certificates stay in use: {error}")),
             Refresh::Renewed | Refresh::Unchanged => None,
         });
-        let report = Report { changes, warnings, errors: errors.collect(), certificates };
+        let file = source.file.as_ref().and_then(|file| std::path::absolute(file).ok());
+        let report = Report { file, changes, warnings, errors: errors.collect(), certificates };
         log(&report);
         Ok(report)
     }
@@ -127,6 +131,14 @@ pub(in crate::server) fn report_unknown_keys(loaded: &Loaded) {
         )
     };
     findings::set(Code::UnknownSecurityKey, "", (!keys.is_empty()).then(text));
+}
+
+/// The finding names no values, because every user may read it.
+fn report_pending_restart(changes: &Changes) {
+    let keys = Vec::from_iter(changes.needs_restart.iter().map(|change| change.key.as_str())).join(", ");
+    findings::set(Code::RestartPending, "", (!keys.is_empty()).then(|| format!("a restart is pending, to apply the changed keys {keys}")));
+    // `paddock status` may follow the reload at once.
+    findings::file::update();
 }
 
 fn log(Report { changes, warnings, errors, .. }: &Report) {

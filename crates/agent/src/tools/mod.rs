@@ -46,7 +46,7 @@ impl Tool {
             Self::TemplateEngine => crate::template::engine::run().map(|()| 0).map_err(|error| (connection::FAILED, error.to_string())),
         };
         let code = result.unwrap_or_else(|(code, why)| {
-            connection::warn(&why);
+            paddock_console::error(why.replace(paddock_console::characters::is_unsafe, " "));
             code
         });
         if matches!(self, Self::Lock(_) | Self::Elect(_)) {

@@ -3,6 +3,7 @@
 //! A new key is a field of [`Config`] and a row in `table.rs`. `UPDATE_KEYS_PAGE=1 cargo test --workspace --lib keys::` then
 //! rewrites the page.
 
+pub(super) mod effective;
 pub(super) mod inert;
 #[cfg(test)]
 mod page;
@@ -33,7 +34,7 @@ struct Section {
     keys: &'static [Key],
 }
 
-#[cfg_attr(not(test), expect(dead_code, reason = "only the generator of the page and the tests read the text and the default"))]
+#[cfg_attr(not(test), expect(dead_code, reason = "only the generator of the page reads the text"))]
 struct Key {
     /// The name, then its aliases. A name such as `server.N` stands for all keys with that word before their first dot.
     names: &'static [&'static str],
@@ -42,6 +43,8 @@ struct Key {
     default: DefaultValue,
     /// Applies a value, given the key and the value. Returns `None` if the value alone changes no setting.
     set: fn(&mut Config, &str, &str) -> Option<Outcome>,
+    /// Whether `set` stores the value in one field, so that equal configurations mean equal values.
+    has_field: bool,
     /// Copies the key's field into the configuration of a running server; `None` if the key needs a restart.
     reload: Option<fn(&mut Config, &Config)>,
     /// How members compare the key; `None` if they need not agree on it.
@@ -52,7 +55,6 @@ struct Key {
 }
 
 /// The documented default of a key. The actual defaults come from [`Config::default`], and a test checks that both agree.
-#[cfg_attr(not(test), expect(dead_code, reason = "only the generator of the page and the tests read the default"))]
 enum DefaultValue {
     /// Omitting the key is equivalent to setting this value.
     Is(&'static str),
@@ -122,6 +124,7 @@ macro_rules! sections {
             about: concat!($($about),+),
             default: $default,
             set: sections!(@set $($field).+ = $parser),
+            has_field: sections!(@has_field $($field).+),
             reload: sections!(@reload $change $($field).+),
             shared: sections!(@shared $($agreement $(($shared))?)?; $($field).+),
             #[cfg(test)]
@@ -135,6 +138,8 @@ macro_rules! sections {
     (@set $($field:ident).+ = $parser:expr) => {
         |config, _key, value| Some(crate::values::assign(&mut sections!(@place config _key $($field).+), value, $parser))
     };
+    (@has_field _) => { false };
+    (@has_field $($field:ident).+) => { true };
     (@reload Restart $($field:tt).+) => { None };
     (@reload Reload tenant . $field:ident) => { Some(|running, new| running.tenants.named.clone_from(&new.tenants.named)) };
     (@reload Reload $($field:ident).+) => { Some(|running, new| Clone::clone_from(&mut running$(.$field)+, &new$(.$field)+)) };

@@ -92,11 +92,13 @@ impl ServiceUser {
             | ProgramCommand::Switch(_)
             | ProgramCommand::Config(_) => nothing,
             ProgramCommand::Cli(_) | ProgramCommand::Bench(_) | ProgramCommand::Tool(_) | ProgramCommand::Archive(_) => nothing,
+            // `restart` runs the operator's command, which needs the caller's identity.
+            ProgramCommand::Member(_) | ProgramCommand::Restart(_) => nothing,
             ProgramCommand::Version { .. } | ProgramCommand::Completions(_) | ProgramCommand::Man(_) => nothing,
             ProgramCommand::Status(_) | ProgramCommand::Top(_) | ProgramCommand::Sessions(_) | ProgramCommand::ExpireSession(_) => {
                 using(DataUse::Asks, &[])
             }
-            ProgramCommand::TransferLeader(_) | ProgramCommand::Changes(_) => using(DataUse::Asks, &[]),
+            ProgramCommand::TransferLeader(_) | ProgramCommand::Changes(_) | ProgramCommand::Reload(_) => using(DataUse::Asks, &[]),
             ProgramCommand::History(history) => reading_history(&history.from),
             ProgramCommand::Undo(undo) => reading_history(&undo.from),
             ProgramCommand::Restore(restore) if restore.is_of_subtree() => reading_history(&restore.backup),

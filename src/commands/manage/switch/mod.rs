@@ -18,6 +18,7 @@ use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
 
+use crate::admin::top::printable_json;
 use crate::console;
 use crate::console::consent::{self, NoConsent};
 use crate::console::guarded;
@@ -52,6 +53,9 @@ pub struct Switch {
     /// Does not ask for confirmation.
     #[arg(short, long)]
     yes: bool,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,14 +67,19 @@ enum Target {
 
 /// Lists the changes, and applies them after confirmation.
 pub fn switch(arguments: &Switch) -> ExitCode {
-    match run(arguments) {
+    let mut planned = Vec::new();
+    match run(arguments, &mut planned) {
+        Ok(result) if arguments.json => {
+            let document = serde_json::json!({"steps": planned, "dry_run": arguments.dry_run, "result": result});
+            console::finish(printable_json(&document), ExitCode::SUCCESS)
+        }
         Ok(result) => console::finish(format_args!("{result}\n"), ExitCode::SUCCESS),
         Err(error) => console::fail(error, ExitCode::FAILURE),
     }
 }
 
-/// Returns the message to print at the end.
-fn run(arguments: &Switch) -> io::Result<String> {
+/// Lists the steps in `planned`, and returns the message to print at the end.
+fn run(arguments: &Switch, planned: &mut Vec<String>) -> io::Result<String> {
     let installation = Installation::find(arguments.dir.as_deref(), arguments.config_dir.as_deref())?;
     let lock = guarded::open(&installation.bin).map_err(at(&installation.bin))?;
     if matches!(lock.try_lock(), Err(std::fs::TryLockError::WouldBlock)) {
@@ -91,10 +100,14 @@ fn run(arguments: &Switch) -> io::Result<String> {
     if steps.is_empty() {
         return Ok(format!("{notes}Nothing to change. {state}"));
     }
-    for step in &steps {
-        console::print(format_args!("{step}\n"))?;
+    planned.extend(steps.iter().map(ToString::to_string));
+    let plan = format!("{}\n{notes}", planned.join("\n"));
+    if arguments.json {
+        // The user may still have to confirm it.
+        console::message(plan.trim_end());
+    } else {
+        console::print(plan)?;
     }
-    console::print(format_args!("{notes}"))?;
     if arguments.dry_run {
         return Ok("Nothing was changed.".to_owned());
     }

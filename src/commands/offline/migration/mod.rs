@@ -17,7 +17,7 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 
 use super::failure::{OK, ToolError};
-use super::printer::{Printer, one_line};
+use super::printer::{Printer, json_line, one_line};
 use crate::commands::server_files::ServerFiles;
 use crate::config::{self, NetworkSettings};
 use crate::database::{self, DatabaseSettings, write_tree};
@@ -35,7 +35,7 @@ use crate::tree::stat::{CONTAINER_OWNER, is_ttl_owner};
 /// The first release that supports multi.
 const OLDEST: Release = Release(3, 4, 0);
 
-/// Arguments of `paddock migrate`.
+/// Checks an ensemble before and during its migration from ZooKeeper to Paddock.
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = migrate::EXAMPLES)]
 pub struct MigrateArguments {
@@ -76,6 +76,9 @@ struct FilesArguments {
     /// The server that starts next.
     #[arg(long, value_enum, default_value_t = Target::Paddock)]
     to: Target,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 /// Runs `paddock migrate`.
@@ -87,7 +90,7 @@ pub fn run_migrate(arguments: &MigrateArguments) -> ExitCode {
 }
 
 fn adapt(arguments: &FilesArguments, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
-    let FilesArguments { config: file, release, to } = arguments;
+    let FilesArguments { config: file, release, to, json } = arguments;
     let examined = config::examine(file, &config::environment()).map_err(|error| ToolError::Arguments(error.to_string()))?;
     let storage = &examined.config.storage;
     let options = ServerFiles::open(&storage.data_dir, Some(&storage.data_log_dir))?.options();
@@ -110,10 +113,15 @@ fn adapt(arguments: &FilesArguments, printer: &mut Printer<'_>) -> Result<u8, To
         }
         _ => Vec::new(),
     };
+    let server = if *to == Target::Java { format!("ZooKeeper {release}") } else { "Paddock".to_owned() };
+    if *json {
+        let written = Vec::from_iter(changed.iter().map(|path| path.to_string_lossy()));
+        printer.print(&json_line(&serde_json::json!({"written": written, "ready_for": server})))?;
+        return Ok(OK);
+    }
     for path in changed {
         printer.print(&format!("wrote {}\n", one_line(&path.to_string_lossy())))?;
     }
-    let server = if *to == Target::Java { format!("ZooKeeper {release}") } else { "Paddock".to_owned() };
     printer.print(&format!("the files are ready for {server}\n"))?;
     Ok(OK)
 }
