@@ -11,7 +11,6 @@ use std::fs::{self, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use crate::agent::Agent;
 use crate::config::output::LocalCopy;
 use crate::records::json;
-use crate::records::snapshot::{Snapshot, Tree, Want};
+use crate::records::snapshot::{Part, Snapshot, Tree, Want};
 use crate::session::mirror::Mirror;
 use crate::system::clock::Moment;
 
@@ -150,30 +149,30 @@ impl Store {
     /// Writes the configured subtrees to the local directory whenever they change, until the agent stops.
     pub(crate) fn run(mut self, agent: &Agent, mirror: &Mirror) {
         let subscription = mirror.subscribe();
-        subscription.want(self.settings.paths.iter().cloned().map(Want::Tree).collect());
+        subscription.want(&self.settings.paths.iter().cloned().map(Want::Tree).collect());
         let mut state = serde_json::from_slice::<CopyState>(&guarded::read(self.dir.join("state.json")).unwrap_or_default()).ok();
         let mut until = Moment(0);
         let mut until_ms = state.as_ref().and_then(|state| state.fresh_until_ms);
-        let mut stored = Arc::<Snapshot>::default();
+        let mut snapshot = Snapshot::default();
+        let mut is_stored = false;
         let mut problem = None;
         let mut write_at = Moment(0);
         while !agent.is_stopping() {
-            let seen = subscription.state();
+            let (seen, replaced) = subscription.update(&mut snapshot);
             let covered = seen.fresh_until.min(agent.view().lease.map_or(Moment(0), |lease| lease.off_at()));
-            let is_due = (write_at..covered).contains(&Moment::now()) && !Arc::ptr_eq(&stored, &seen.snapshot);
-            if is_due && let Some(tree) = seen.snapshot.tree(&self.settings.paths) {
-                let result = tree.and_then(|tree| self.update(tree));
+            is_stored &= replaced.is_empty();
+            let is_loaded = self.settings.paths.iter().all(|path| snapshot.get(path, Part::Data).is_some());
+            if !is_stored && is_loaded && (write_at..covered).contains(&Moment::now()) {
+                let result = snapshot.tree().and_then(|tree| self.update(tree));
+                is_stored = result.is_ok();
                 match result {
-                    Ok(true) => {
-                        stored = Arc::clone(&seen.snapshot);
-                        write_at = Moment::now() + self.settings.interval;
-                    }
-                    Ok(false) => stored = Arc::clone(&seen.snapshot),
+                    Ok(true) => write_at = Moment::now() + self.settings.interval,
+                    Ok(false) => {}
                     Err(_) => write_at = Moment::now() + RETRY,
                 }
                 problem = result.err();
             }
-            if Arc::ptr_eq(&stored, &seen.snapshot) && covered != until && covered != Moment(0) {
+            if is_stored && covered != until && covered != Moment(0) {
                 until = covered;
                 until_ms = Some(covered.unix_ms());
             }

@@ -1,7 +1,6 @@
 //! Keeps a rendered file up to date. Each file has its own thread, so that a hung `check` or `reload` command cannot delay other files.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -10,9 +9,9 @@ use crate::config::output::{Render, WhenStale};
 use crate::output::file_holders::FileHolders;
 use crate::output::file_mode::{self, FileMode};
 use crate::output::stale_files::StaleFile;
-use crate::records::snapshot::{Part, Snapshot, Want};
+use crate::records::snapshot::{Key, Replaced, Snapshot, Want, Wants};
 use crate::session::mirror::{Mirror, Subscription, TOO_FAST};
-use crate::system::clock::{Moment, pause};
+use crate::system::clock::Moment;
 use crate::template::target::RenderError;
 use crate::template::{Holders, HostFacts, Reads, Template};
 
@@ -30,9 +29,10 @@ pub(crate) struct Renderer<'a> {
     /// The agent, which knows each service's master. It is `None` in `paddock render`, which reads the masters from `subscription` instead.
     agent: Option<&'a Agent>,
     host_facts: HostFacts,
-    wants: BTreeSet<Want>,
+    snapshot: Snapshot,
+    wants: Wants,
     /// The znodes that the fallback template reads. They are fetched in advance, because the fallback is rendered without a quorum.
-    fallback_wants: BTreeSet<Want>,
+    fallback_wants: Wants,
     /// How long to wait for the first data: half the session timeout.
     grace: Duration,
     /// Until this time, data that has not arrived yet is not treated as stale. Otherwise a restart could remove the output file.
@@ -56,8 +56,9 @@ impl<'a> Renderer<'a> {
             subscription,
             agent,
             host_facts,
-            wants: BTreeSet::new(),
-            fallback_wants: BTreeSet::new(),
+            snapshot: Snapshot::default(),
+            wants: Wants::default(),
+            fallback_wants: Wants::default(),
             grace: timeout / 2,
             grace_until: Moment::now() + timeout / 2,
             holders: Holders::new(),
@@ -66,11 +67,11 @@ impl<'a> Renderer<'a> {
             stale_file: None,
             is_protected: false,
         };
-        renderer.want(BTreeSet::new());
+        renderer.want(Wants::default());
         renderer
     }
 
-    fn want(&mut self, mut wants: BTreeSet<Want>) {
+    fn want(&mut self, mut wants: Wants) {
         wants.extend(self.fallback_wants.iter().cloned());
         if self.agent.is_none() {
             // Without an agent, only the znode cache's session can detect a lost quorum. The cache connects only once a znode is requested,
@@ -81,7 +82,7 @@ impl<'a> Renderer<'a> {
         if self.wants.is_empty() && !wants.is_empty() && self.subscription.state().fresh_until == Moment(0) {
             self.grace_until = Moment::now() + self.grace;
         }
-        self.subscription.want(wants.clone());
+        self.subscription.want(&wants);
         self.wants = wants;
     }
 
@@ -93,23 +94,17 @@ impl<'a> Renderer<'a> {
 
     /// Runs the template. Waits for uncached znodes only until the current data becomes stale, so that replacing or removing a stale output
     /// file is not delayed.
-    fn evaluate(&self, template: &Template, is_stale: bool) -> (Result<Vec<u8>, String>, Reads) {
-        let state = self.subscription.state();
+    fn evaluate(&mut self, template: &Template, is_stale: bool) -> (Result<Vec<u8>, String>, Reads) {
+        let (state, _) = self.subscription.update(&mut self.snapshot);
         let deadline = self.fresh_until().min(state.fresh_until);
-        let fetch = |wants: &BTreeSet<Want>, path: &str, part| self.fetch(wants, path, part, deadline);
-        template.render(&self.host_facts, state.snapshot, self.agent.map(Agent::view), is_stale, &fetch)
-    }
-
-    fn fetch(&self, wants: &BTreeSet<Want>, path: &str, part: Part, deadline: Moment) -> Option<Arc<Snapshot>> {
-        if Moment::now() >= deadline {
-            return None;
-        }
-        self.subscription.want(wants.union(&self.wants).cloned().chain([Want::Acls]).collect());
-        let found = || Some(self.subscription.state().snapshot).filter(|snapshot| snapshot.get(path, part).is_some());
-        pause(deadline, &|| found().is_some());
-        // `pause` may have consumed the unpark token that the render loop waits for, so restore the token.
-        thread::current().unpark();
-        found()
+        let fetch = |wants: &Wants, key: &Key, snapshot: &mut Snapshot| {
+            if Moment::now() >= deadline {
+                return Vec::new();
+            }
+            self.subscription.want(&wants.union(&self.wants).cloned().chain([Want::Acls]).collect());
+            await_entry(self.subscription, key, snapshot, deadline)
+        };
+        template.render(&self.host_facts, &mut self.snapshot, self.agent.map(Agent::view), is_stale, &fetch)
     }
 
     /// Renders the template. Returns `None` while znodes are still being fetched; this thread is unparked when they arrive.
@@ -300,6 +295,18 @@ impl<'a> Renderer<'a> {
         let timers = [retry_at, self.grace_until, self.patient_until()].into_iter().map(Moment::remaining).filter(|time| !time.is_zero());
         thread::park_timeout(timers.fold(if was_stale { RETRY_FIRST } else { self.fresh_until().remaining() }, Duration::min));
     }
+}
+
+/// Advances `snapshot` until it contains `key`, or `deadline` passes.
+fn await_entry(subscription: &Subscription, key: &Key, snapshot: &mut Snapshot, deadline: Moment) -> Replaced {
+    let mut replaced = subscription.update(snapshot).1;
+    while !snapshot.entries.contains_key(key) && Moment::now() < deadline {
+        thread::park_timeout(deadline.remaining());
+        replaced.extend(subscription.update(snapshot).1);
+    }
+    // Parking may have consumed the unpark token that the render loop waits for, so restore the token.
+    thread::current().unpark();
+    replaced
 }
 
 /// Keeps the file of one `[[render]]` table up to date until the agent stops.

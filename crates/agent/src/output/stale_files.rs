@@ -18,6 +18,7 @@ use crate::agent::file_lease::{FILE, FileLease, SavedFileLease, inherited_lease}
 use crate::config::output::{Render, WhenStale};
 use crate::config::{self, Config};
 use crate::output::file_mode;
+use crate::records::snapshot::Snapshot;
 use crate::system::clock::Moment;
 use crate::system::log::warn;
 use crate::system::process::{Program, own_program, wait_readable};
@@ -229,7 +230,7 @@ pub(crate) fn reset_saved(file: &Path) {
 fn without_data(config: &Config, render: &Render) -> Option<Vec<u8>> {
     let WhenStale::Fallback(template) = &render.when_stale else { return None };
     let host_facts = HostFacts { host: config.name.clone(), site: config.site.clone(), root: config.root.clone() };
-    template.render(&host_facts, Arc::default(), Some(Arc::default()), true, &|_, _, _| None).0.ok()
+    template.render(&host_facts, &mut Snapshot::default(), Some(Arc::default()), true, &|_, _, _| Vec::new()).0.ok()
 }
 
 #[cfg(test)]

@@ -1,12 +1,16 @@
-//! Describes a set of znodes as they were at one moment. `session::cache` decides when reads form such a snapshot.
+//! Describes a set of znodes as they were at one moment, and the difference between two such snapshots. `session::cache` decides when
+//! reads form a snapshot. Each reader keeps its own snapshot, and advances it by applying [`ChangeSet`]s.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, hash_map};
 use std::sync::Arc;
+
+use foldhash::{HashMap, HashSet};
+use serde::{Deserialize, Serialize};
 
 use crate::records::view::View;
 
 /// A subscription to znodes that the snapshot must contain.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Want {
     /// The data of a znode.
     Data(String),
@@ -22,8 +26,10 @@ pub(crate) enum Want {
     Acls,
 }
 
+pub(crate) type Wants = HashSet<Want>;
+
 /// The part of a znode that one request reads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Part {
     Data,
     Names,
@@ -47,9 +53,9 @@ pub(crate) struct Content {
 pub(crate) type Entry = Result<Option<Arc<Content>>, String>;
 
 /// The cached znodes.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(crate) struct Snapshot {
-    pub(crate) entries: BTreeMap<Key, Entry>,
+    pub(crate) entries: HashMap<Key, Entry>,
     /// The master and the candidates of each service that agents manage, if a [`Want::View`] requested them.
     pub view: Option<Arc<View>>,
 }
@@ -62,9 +68,31 @@ pub(crate) struct Tree {
     pub zxid: i64,
 }
 
-fn child(path: &str, name: &str) -> String {
-    format!("{}/{name}", path.trim_end_matches('/'))
+/// The entries that differ between two snapshots, each with its old and its new value. `None` means that a snapshot lacks the entry.
+/// Changes that cancel out are dropped, so the set never outgrows the two snapshots, however long a reader is busy.
+#[derive(Default)]
+pub(crate) struct ChangeSet(HashMap<Key, (Option<Entry>, Option<Entry>)>);
+
+impl ChangeSet {
+    pub(crate) fn record(&mut self, key: Key, old: Option<Entry>, new: Option<Entry>) {
+        match self.0.entry(key) {
+            hash_map::Entry::Occupied(change) if change.get().0 == new => drop(change.remove()),
+            hash_map::Entry::Occupied(change) => change.into_mut().1 = new,
+            hash_map::Entry::Vacant(change) => _ = change.insert((old, new)),
+        }
+    }
+
+    /// Adds the changes that followed these.
+    pub(crate) fn append(&mut self, later: Self) {
+        self.0.reserve(later.0.len());
+        for (key, (old, new)) in later.0 {
+            self.record(key, old, new);
+        }
+    }
 }
+
+/// The keys that have changed in a snapshot, each with its previous entry.
+pub(crate) type Replaced = Vec<(Key, Option<Entry>)>;
 
 impl Snapshot {
     /// Returns the cached data or child list of `path`, as selected by `part`, or `None` if there is no cache entry yet.
@@ -72,49 +100,40 @@ impl Snapshot {
         self.entries.get(&(path.to_owned(), part))
     }
 
-    /// Collects the subtrees at `roots`, skipping roots that do not exist. Returns `None` if any znode has not been read yet.
-    pub(crate) fn tree(&self, roots: &[String]) -> Option<Result<Tree, String>> {
-        let mut tree = Tree::default();
-        for key in self.keys(&roots.iter().cloned().map(Want::Tree).collect()).0 {
-            match self.entries.get(&key)? {
-                Err(why) => return Some(Err(format!("{}: {why}", key.0))),
-                Ok(None) => {}
-                Ok(Some(content)) => {
-                    tree.zxid = tree.zxid.max(content.zxid);
-                    if key.1 == Part::Data {
-                        tree.znodes.insert(key.0, Arc::clone(content));
-                    }
-                }
-            }
-        }
-        Some(Ok(tree))
+    pub(crate) fn apply(&mut self, changes: ChangeSet) -> Replaced {
+        self.entries.reserve(changes.0.len().saturating_sub(self.entries.len()));
+        let apply = |(key, (_, new)): (Key, (_, Option<Entry>))| {
+            let old = match new {
+                Some(entry) => self.entries.insert(key.clone(), entry),
+                None => self.entries.remove(&key),
+            };
+            (key, old)
+        };
+        changes.0.into_iter().map(apply).collect()
     }
 
-    /// Expands `wants` into the keys that they need and the keys that they only read ahead. Descends only into cached child lists.
-    pub(crate) fn keys(&self, wants: &BTreeSet<Want>) -> (BTreeSet<Key>, BTreeSet<Key>) {
-        let mut keys = BTreeSet::new();
-        let mut read_ahead = BTreeSet::new();
-        let mut pending = Vec::from_iter(wants.iter().cloned());
-        let below = |path: &str| match self.get(path, Part::Names) {
-            Some(Ok(Some(content))) => content.names.iter().map(|name| child(path, name)).collect(),
-            _ => Vec::new(),
-        };
-        while let Some(want) = pending.pop() {
-            match want {
-                Want::Data(path) => keys.extend([(path, Part::Data)]),
-                Want::Names(path) => keys.extend([(path, Part::Names)]),
-                Want::Children(path) => {
-                    read_ahead.extend(below(&path).into_iter().map(|child| (child, Part::Data)));
-                    keys.insert((path, Part::Names));
-                }
-                Want::Tree(path) => {
-                    pending.extend(below(&path).into_iter().map(Want::Tree));
-                    keys.extend([(path.clone(), Part::Data), (path, Part::Names)]);
-                }
-                Want::View(_) | Want::Acls => {}
+    /// Collects all existing znodes. Fails with the first path that could not be read.
+    pub(crate) fn tree(&self) -> Result<Tree, String> {
+        self.require_readable(self.entries.keys())?;
+        let mut tree = Tree::default();
+        for ((path, part), entry) in &self.entries {
+            let Ok(Some(content)) = entry else { continue };
+            tree.zxid = tree.zxid.max(content.zxid);
+            if *part == Part::Data {
+                tree.znodes.insert(path.clone(), Arc::clone(content));
             }
         }
-        read_ahead.retain(|key| !keys.contains(key));
-        (keys, read_ahead)
+        Ok(tree)
     }
+
+    /// Fails with the first path among `keys` that could not be read.
+    pub(crate) fn require_readable<'a>(&self, keys: impl Iterator<Item = &'a Key>) -> Result<(), String> {
+        let failures = keys.filter_map(|key| Some((key, self.entries.get(key)?.as_ref().err()?)));
+        failures.min().map_or(Ok(()), |((path, _), why)| Err(format!("{path}: {why}")))
+    }
+}
+
+/// Returns the parent of any path other than `/`.
+pub(crate) fn parent_of(path: &str) -> &str {
+    &path[..path.rfind('/').unwrap_or(0).max(1)]
 }

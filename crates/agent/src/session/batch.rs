@@ -1,9 +1,9 @@
 //! Reads and watches many znodes in one pipeline, for a snapshot.
 
-use std::collections::BTreeSet;
 use std::iter::once;
 use std::sync::Arc;
 
+use foldhash::HashSet;
 use jute::{Decode, Encode, Reader};
 use paddock_client::frames::{Reply, encode_request};
 use paddock_client::session::{Session, SessionError};
@@ -19,7 +19,7 @@ use crate::records::snapshot::{Content, Entry, Key, Part};
 pub(super) fn read(
     session: &mut Session,
     keys: &[Key],
-    with_acl: &BTreeSet<Key>,
+    with_acl: &HashSet<&Key>,
     found: &mut dyn FnMut(&Key, &Entry),
 ) -> Result<(), SessionError> {
     let operation = |part| if part == Part::Data { OpCode::GET_DATA } else { OpCode::GET_CHILDREN2 };

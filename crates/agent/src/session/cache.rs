@@ -2,12 +2,16 @@
 //!
 //! Every read sets a watch, and a server delivers a watch event before any response that reflects the change. Therefore, once the events
 //! have been applied, every cached entry equals the server's state at the last response. Events for other znodes have no effect.
+//!
+//! An event or a response costs only its own znode and, for a child list, the children. Every change goes through [`Cache::edit`], which
+//! derives what must be read and what has changed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use foldhash::HashMap;
 use paddock_client::event::{Change, Event};
 
-use crate::records::snapshot::{Entry, Key, Part, Snapshot, Want};
+use crate::records::snapshot::{ChangeSet, Entry, Key, Part, Want, Wants, parent_of};
 
 const BYTES_MAX: usize = 64 << 20;
 /// The estimated memory overhead of each znode, in addition to its path and data.
@@ -16,113 +20,270 @@ const ZNODE_BYTES: usize = 512;
 const BATCH_READS_MAX: usize = 400;
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
+/// What a znode's parent wants of each child in its list.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum ChildWant {
+    #[default]
+    Nothing,
+    /// The data is read once, so that its changes cannot delay the snapshot.
+    ReadAhead,
+    Tree,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum ReadState {
+    #[default]
+    Unread,
+    Current,
+    Outdated,
+}
+
+/// The data or the child list of a cached znode.
+#[derive(Clone, Default)]
+struct CachedPart {
+    /// The result of the last read. An outdated list is kept until it is replaced, so that the children stay cached meanwhile.
+    entry: Option<Entry>,
+    state: ReadState,
+    bytes: usize,
+}
+
+impl CachedPart {
+    fn counted_bytes(&self) -> usize {
+        if self.state == ReadState::Current { self.bytes } else { 0 }
+    }
+}
+
+#[derive(Clone, Default)]
+struct CachedZnode {
+    wants_data: bool,
+    wants_names: bool,
+    wants_children: bool,
+    wants_tree: bool,
+    inherited: ChildWant,
+    /// Indexed by [`Part`].
+    parts: [CachedPart; 2],
+}
+
+impl CachedZnode {
+    fn child_want(&self) -> ChildWant {
+        if self.wants_tree || self.inherited == ChildWant::Tree {
+            ChildWant::Tree
+        } else if self.wants_children {
+            ChildWant::ReadAhead
+        } else {
+            ChildWant::Nothing
+        }
+    }
+
+    /// Whether every snapshot must contain `part`.
+    fn needs(&self, part: Part) -> bool {
+        match part {
+            Part::Data => self.wants_data || self.child_want() == ChildWant::Tree,
+            Part::Names => self.wants_names || self.child_want() != ChildWant::Nothing,
+        }
+    }
+
+    fn keeps(&self, part: Part) -> bool {
+        self.needs(part) || (part == Part::Data && self.inherited == ChildWant::ReadAhead)
+    }
+
+    /// Whether `part` must be read before the next snapshot.
+    fn lacks(&self, part: Part) -> bool {
+        match self.parts[part as usize].state {
+            ReadState::Unread => self.keeps(part),
+            ReadState::Current => false,
+            ReadState::Outdated => self.needs(part),
+        }
+    }
+
+    fn drop_if_unwanted(&mut self, part: Part) {
+        if !self.keeps(part) {
+            self.parts[part as usize] = CachedPart::default();
+        } else if !self.needs(part) && self.parts[part as usize].state == ReadState::Outdated {
+            self.parts[part as usize].entry = None;
+        }
+    }
+
+    fn names(&self) -> &[String] {
+        match &self.parts[Part::Names as usize].entry {
+            Some(Ok(Some(list))) => &list.names,
+            _ => &[],
+        }
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Cache {
-    wants: BTreeSet<Want>,
-    snapshot: Snapshot,
+    wants: Wants,
+    /// Only znodes of which a part is wanted.
+    znodes: HashMap<String, CachedZnode>,
+    /// The size of the current entries.
     bytes: usize,
-    /// The entries that must be read, each with its previous size.
-    absent: BTreeMap<Key, usize>,
-    /// The entries that are only read ahead. Each is read once, so that its changes cannot delay the snapshot.
-    read_ahead: BTreeSet<Key>,
-    /// Whether `absent` may lack entries, because a child list or `wants` has changed.
-    needs_expansion: bool,
+    /// The entries that must be read.
+    absent: BTreeSet<Key>,
+    /// The reads that have failed since the last retry.
+    failed: Vec<Key>,
+    /// The difference from the last complete snapshot.
+    changes: ChangeSet,
 }
 
 impl Cache {
-    pub(crate) fn wants(&self) -> &BTreeSet<Want> {
+    pub(crate) fn wants(&self) -> &Wants {
         &self.wants
     }
 
-    pub(crate) fn want(&mut self, wants: BTreeSet<Want>) {
+    /// Replaces the wanted znodes, and returns the previous ones.
+    pub(crate) fn want(&mut self, wants: Wants) -> Wants {
+        let old = std::mem::take(&mut self.wants);
+        // Adding comes first, so that an entry stays cached if one want replaces another.
+        wants.difference(&old).for_each(|want| self.set_wanted(want, true));
+        old.difference(&wants).for_each(|want| self.set_wanted(want, false));
         self.wants = wants;
-        self.needs_expansion = true;
+        old
+    }
+
+    fn set_wanted(&mut self, want: &Want, is_wanted: bool) {
+        match want {
+            Want::Data(path) => self.edit(path, &|znode| znode.wants_data = is_wanted),
+            Want::Names(path) => self.edit(path, &|znode| znode.wants_names = is_wanted),
+            Want::Children(path) => self.edit(path, &|znode| znode.wants_children = is_wanted),
+            Want::Tree(path) => self.edit(path, &|znode| znode.wants_tree = is_wanted),
+            Want::View(_) | Want::Acls => {}
+        }
     }
 
     /// Invalidates the entries that a watch event affects. Returns whether there were any.
     pub(crate) fn forget(&mut self, event: &Event) -> bool {
         let Event::Changed { change, path } = event else {
-            *self = Self { wants: std::mem::take(&mut self.wants), ..Self::default() };
+            let wants = self.want(Wants::default());
+            self.want(wants);
             return true;
         };
+        match change {
+            Change::Data => self.outdate(path, Part::Data),
+            Change::Children => self.outdate(path, Part::Names),
+            Change::Deleted => self.forget_deleted(path),
+            Change::Created | Change::Other(_) => self.outdate(path, Part::Data) | self.outdate(path, Part::Names),
+        }
+    }
+
+    fn outdate(&mut self, path: &str, part: Part) -> bool {
+        let is_current = self.znodes.get(path).is_some_and(|znode| znode.parts[part as usize].state == ReadState::Current);
+        if is_current {
+            self.edit(path, &|znode| znode.parts[part as usize].state = ReadState::Outdated);
+        }
+        is_current
+    }
+
+    /// Reading a deleted child would leave a watch that never fires, so the child is dropped until its parent lists it again.
+    fn forget_deleted(&mut self, path: &str) -> bool {
+        let Some(znode) = self.znodes.get(path) else { return false };
+        // The parent's own event may still be on its way.
+        if znode.inherited != ChildWant::Nothing {
+            self.outdate(parent_of(path), Part::Names);
+        }
+        self.edit(path, &|znode| {
+            znode.inherited = ChildWant::Nothing;
+            znode.parts = Default::default();
+        });
+        true
+    }
+
+    /// Invalidates failed reads so that they are retried, because an ACL change triggers no watch. Returns whether there were any.
+    pub(crate) fn forget_errors(&mut self) -> bool {
         let mut is_affected = false;
-        for (part, unrelated) in [(Part::Data, Change::Children), (Part::Names, Change::Data)] {
-            let key = (path.clone(), part);
-            if *change != unrelated
-                && let Some(entry) = self.snapshot.entries.remove(&key)
-            {
-                is_affected = true;
-                let bytes = size(path, &entry);
-                self.bytes -= bytes;
-                // Reading a deleted child would leave a watch that never fires. The next expansion adds the znode if it is still wanted.
-                if *change != Change::Deleted && !self.read_ahead.contains(&key) {
-                    self.absent.insert(key, bytes);
-                }
-            }
+        for (path, part) in std::mem::take(&mut self.failed) {
+            is_affected |= self.outdate(&path, part);
         }
         is_affected
     }
 
-    /// Drops failed reads so that they are retried, because an ACL change triggers no watch. Returns whether there were any.
-    pub(crate) fn forget_errors(&mut self) -> bool {
-        let count = self.snapshot.entries.len();
-        self.snapshot.entries.retain(|_, entry| entry.is_ok());
-        count != self.snapshot.entries.len()
-    }
-
     /// Returns the entries to read next.
-    pub(crate) fn batch(&mut self) -> BTreeSet<Key> {
-        self.expand();
+    pub(crate) fn batch(&self) -> Vec<Key> {
         let mut bytes = 0;
-        let fits = |(_, size): &(&Key, &usize)| {
+        let fits = |(path, part): &&Key| {
             let fits = bytes < BATCH_BYTES_MAX;
-            bytes += **size;
+            bytes += self.znodes[path].parts[*part as usize].bytes;
             fits
         };
-        self.absent.iter().take(BATCH_READS_MAX).take_while(fits).map(|(key, _)| key.clone()).collect()
+        self.absent.iter().take(BATCH_READS_MAX).take_while(fits).cloned().collect()
+    }
+
+    fn lacks(&self, (path, part): &Key) -> bool {
+        self.znodes.get(path).is_some_and(|znode| znode.lacks(*part))
     }
 
     pub(crate) fn needs_acl(&self, key: &Key) -> bool {
-        self.wants.contains(&Want::Acls) && self.absent.contains_key(key)
+        self.wants.contains(&Want::Acls) && self.lacks(key)
     }
 
-    /// Stores the result of a read, if this cache is waiting for it.
-    pub(crate) fn insert(&mut self, key: &Key, entry: &Entry) {
-        if self.absent.remove(key).is_none() {
+    /// Stores the result of a read, if this cache is waiting for it. A read for another subscription may lack the ACL.
+    pub(crate) fn insert(&mut self, key: &Key, entry: &Entry, has_acl: bool) {
+        if !self.lacks(key) || (!has_acl && self.wants.contains(&Want::Acls)) {
             return;
         }
-        let entry = match self.bytes + size(&key.0, entry) > BYTES_MAX {
-            true => {
-                Err(format!("the watched znodes need more than {}; watch fewer znodes", paddock_console::size::format(BYTES_MAX as u64)))
+        let (path, part) = key;
+        let mut read = CachedPart { entry: Some(entry.clone()), state: ReadState::Current, bytes: size(path, entry) };
+        if self.bytes + read.bytes > BYTES_MAX {
+            let limit = paddock_console::size::format(BYTES_MAX as u64);
+            read.entry = Some(Err(format!("the watched znodes need more than {limit}; watch fewer znodes")));
+            read.bytes = 0;
+        }
+        if let Some(Err(_)) = read.entry {
+            self.failed.push(key.clone());
+        }
+        self.edit(path, &|znode| znode.parts[*part as usize] = read.clone());
+    }
+
+    /// Returns the difference from the last snapshot, if no wanted znode is missing. All events that have arrived must have been passed to
+    /// [`Self::forget`].
+    pub(crate) fn complete(&mut self) -> Option<ChangeSet> {
+        self.absent.is_empty().then(|| std::mem::take(&mut self.changes))
+    }
+
+    /// Changes one znode, and passes the consequences on to its descendants. It does not recurse, because a tree may be very deep.
+    fn edit(&mut self, path: &str, change: &dyn Fn(&mut CachedZnode)) {
+        let mut children = Vec::new();
+        self.edit_one(path, change, &mut children);
+        while let Some((child, inherited)) = children.pop() {
+            if self.znodes.get(&child).map_or(ChildWant::Nothing, |znode| znode.inherited) != inherited {
+                self.edit_one(&child, &|znode| znode.inherited = inherited, &mut children);
             }
-            false => entry.clone(),
-        };
-        self.bytes += size(&key.0, &entry);
-        self.needs_expansion |= key.1 == Part::Names;
-        self.snapshot.entries.insert(key.clone(), entry);
-    }
-
-    /// Returns the snapshot if no wanted znode is missing from it. All events that have arrived must have been passed to [`Self::forget`].
-    pub(crate) fn complete(&mut self) -> Option<&Snapshot> {
-        self.expand();
-        self.absent.is_empty().then_some(&self.snapshot)
-    }
-
-    /// Brings `absent` up to date. This visits all znodes, so it is skipped while changes of data alone keep the snapshot incomplete.
-    fn expand(&mut self) {
-        if !std::mem::take(&mut self.needs_expansion) && !self.absent.is_empty() {
-            return;
         }
-        let (needed, read_ahead) = self.snapshot.keys(&self.wants);
-        let unread = read_ahead.iter().filter(|key| !self.read_ahead.contains(key) || self.absent.contains_key(key));
-        let absent = needed.iter().chain(unread).filter(|key| !self.snapshot.entries.contains_key(key));
-        self.absent = absent.map(|key| (key.clone(), self.absent.get(key).copied().unwrap_or(0))).collect();
-        // While a child list is absent, the znodes below it only seem to be unwanted.
-        let is_partial = self.absent.keys().any(|(_, part)| *part == Part::Names);
-        let is_kept = |key: &Key, entry: &Entry| needed.contains(key) || read_ahead.contains(key) || (is_partial && *entry != Ok(None));
-        self.snapshot.entries.retain(|key, entry| is_kept(key, entry));
-        self.bytes = self.snapshot.entries.iter().map(|((path, _), entry)| size(path, entry)).sum();
-        self.read_ahead = read_ahead;
+    }
+
+    fn edit_one(&mut self, path: &str, change: &dyn Fn(&mut CachedZnode), children: &mut Vec<(String, ChildWant)>) {
+        let znode = self.znodes.entry(path.to_owned()).or_default();
+        let before = znode.clone();
+        change(znode);
+        let mut has_new_children = znode.child_want() != before.child_want();
+        for part in [Part::Data, Part::Names] {
+            znode.drop_if_unwanted(part);
+            let old = &before.parts[part as usize];
+            let new = &znode.parts[part as usize];
+            self.bytes = self.bytes + new.counted_bytes() - old.counted_bytes();
+            match (before.lacks(part), znode.lacks(part)) {
+                (false, true) => _ = self.absent.insert((path.to_owned(), part)),
+                (true, false) => _ = self.absent.remove(&(path.to_owned(), part)),
+                _ => {}
+            }
+            let is_replaced = old.entry != new.entry;
+            if is_replaced {
+                self.changes.record((path.to_owned(), part), old.entry.clone(), new.entry.clone());
+            }
+            // An equal list counts too, because it may name a child that `forget_deleted` has dropped.
+            let is_read = new.state == ReadState::Current && old.state != ReadState::Current;
+            has_new_children |= part == Part::Names && (is_replaced || is_read);
+        }
+        if has_new_children {
+            let child = |name: &String| [path.trim_end_matches('/'), "/", name.as_str()].concat();
+            let gone = before.names().iter().filter(|name| znode.names().binary_search(name).is_err());
+            children.extend(gone.map(|name| (child(name), ChildWant::Nothing)));
+            children.extend(znode.names().iter().map(|name| (child(name), znode.child_want())));
+        }
+        if !znode.keeps(Part::Data) && !znode.keeps(Part::Names) {
+            self.znodes.remove(path);
+        }
     }
 }
 
@@ -132,77 +293,5 @@ fn size(path: &str, entry: &Entry) -> usize {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-    use crate::records::snapshot::Content;
-
-    /// Answers one batch from a tree in which `/shop` has `children` children, and each znode has `bytes` bytes. Returns the paths read.
-    fn read(cache: &mut Cache, children: usize, bytes: usize) -> Vec<String> {
-        let batch = cache.batch();
-        for key in &batch {
-            let names = (0..children).filter(|_| *key == ("/shop".to_owned(), Part::Names)).map(|number| number.to_string()).collect();
-            let data = vec![0; if key.1 == Part::Data { bytes } else { 0 }];
-            cache.insert(key, &Ok(Some(Arc::new(Content { data, names, zxid: 1, is_public: false }))));
-        }
-        batch.into_iter().map(|(path, _)| path).collect()
-    }
-
-    fn filled(wants: &[Want], children: usize, bytes: usize) -> Cache {
-        let mut cache = Cache::default();
-        cache.want(wants.iter().cloned().collect());
-        while cache.complete().is_none() {
-            read(&mut cache, children, bytes);
-        }
-        cache
-    }
-
-    fn event(change: Change, path: &str) -> Event {
-        Event::Changed { change, path: path.to_owned() }
-    }
-
-    #[test]
-    fn only_its_own_znodes_make_a_snapshot_incomplete() {
-        let mut cache = filled(&[Want::Data("/limits".to_owned())], 0, 1);
-        assert!(!cache.forget(&event(Change::Data, "/shop/0")) && !cache.forget(&event(Change::Children, "/limits")));
-        assert!(cache.complete().is_some());
-        for event in [event(Change::Data, "/limits"), event(Change::Deleted, "/limits"), Event::Missed] {
-            assert!(cache.forget(&event) && cache.complete().is_none());
-            assert_eq!(read(&mut cache, 0, 1), ["/limits"]);
-            assert!(cache.complete().is_some());
-        }
-    }
-
-    #[test]
-    fn a_child_that_is_only_read_ahead_is_read_once() {
-        let mut cache = filled(&[Want::Children("/shop".to_owned()), Want::Data("/shop/0".to_owned())], 2, 1);
-        assert!(cache.complete().unwrap().get("/shop/1", Part::Data).is_some());
-        assert!(cache.forget(&event(Change::Data, "/shop/1")));
-        assert!(cache.complete().unwrap().get("/shop/1", Part::Data).is_none());
-        cache.forget(&event(Change::Data, "/shop/0"));
-        cache.forget(&event(Change::Children, "/shop"));
-        assert_eq!(read(&mut cache, 3, 1), ["/shop", "/shop/0"]);
-        assert_eq!(read(&mut cache, 3, 1), ["/shop/2"]);
-        assert!(cache.complete().is_some());
-    }
-
-    #[test]
-    fn a_deleted_child_is_not_read_and_its_siblings_stay_cached() {
-        let mut cache = filled(&[Want::Tree("/shop".to_owned())], 3, 1);
-        cache.forget(&event(Change::Deleted, "/shop/2"));
-        cache.forget(&event(Change::Children, "/shop"));
-        cache.want(cache.wants().clone());
-        assert_eq!(read(&mut cache, 2, 1), ["/shop"]);
-        assert_eq!(cache.complete().unwrap().entries.len(), 6);
-    }
-
-    #[test]
-    fn a_busy_subtree_gets_a_limited_share_of_a_round() {
-        for (children, bytes, share) in [(1000, 1, BATCH_READS_MAX), (10, 1 << 20, 4)] {
-            let mut cache = filled(&[Want::Tree("/shop".to_owned())], children, bytes);
-            (0..children).for_each(|number| _ = cache.forget(&event(Change::Data, &format!("/shop/{number}"))));
-            assert_eq!(cache.batch().len(), share);
-        }
-    }
-}
+#[path = "cache_tests.rs"]
+mod tests;

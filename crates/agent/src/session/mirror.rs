@@ -3,8 +3,9 @@
 //!
 //! The cache has its own session, so that large reads never delay a master's lease renewal. It connects when the first znode is requested.
 //! Each subscription has its own snapshot and freshness, so that one subscription's busy znodes cannot hold back the others.
+//! Only the difference between two complete snapshots is published, and a subscriber takes all of it at once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
 use std::thread::{self, Thread};
@@ -16,7 +17,7 @@ use parking_lot::Mutex;
 
 use crate::ensemble::{Ensemble, is_auth_failure};
 use crate::records::lease::Lease;
-use crate::records::snapshot::{Snapshot, Want};
+use crate::records::snapshot::{ChangeSet, Key, Replaced, Snapshot, Want, Wants};
 use crate::records::view::View;
 use crate::session::batch;
 use crate::session::cache::Cache;
@@ -35,10 +36,9 @@ const ROLES_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const TOO_FAST: &str =
     "its znodes change faster than a consistent snapshot can be read; watch fewer znodes, or write them less often";
 
-/// The latest snapshot of a subscription's znodes, and how long it counts as current.
+/// How long the latest snapshot of a subscription counts as current.
 #[derive(Clone, Default)]
 pub(crate) struct MirrorState {
-    pub snapshot: Arc<Snapshot>,
     /// When the snapshot becomes stale unless another `sync` confirms it.
     pub fresh_until: Moment,
     /// Why the snapshot cannot be updated.
@@ -61,30 +61,49 @@ pub(crate) struct Mirror {
     wake_sender: Arc<UnixDatagram>,
 }
 
-/// The znodes that one thread wants, and their latest snapshot.
+/// The latest snapshot of a subscription.
+#[derive(Default)]
+struct PublishedSnapshot {
+    state: MirrorState,
+    /// The difference from the snapshot that the subscriber has.
+    changes: ChangeSet,
+    view: Option<Arc<View>>,
+}
+
+/// The znodes that one thread wants, and their changes.
 pub(crate) struct Subscription {
     thread: Thread,
-    wants: Mutex<BTreeSet<Want>>,
-    state: Mutex<MirrorState>,
+    wants: Mutex<Wants>,
+    published: Mutex<PublishedSnapshot>,
     wake_sender: Arc<UnixDatagram>,
 }
 
 impl Subscription {
     pub(crate) fn state(&self) -> MirrorState {
-        self.state.lock().clone()
+        self.published.lock().state.clone()
+    }
+
+    /// Advances the subscriber's snapshot to the latest one, and returns the state that belongs to it.
+    pub(crate) fn update(&self, snapshot: &mut Snapshot) -> (MirrorState, Replaced) {
+        let mut published = self.published.lock();
+        snapshot.view.clone_from(&published.view);
+        let state = published.state.clone();
+        let changes = std::mem::take(&mut published.changes);
+        drop(published);
+        (state, snapshot.apply(changes))
     }
 
     /// Replaces the wanted znodes.
-    pub(crate) fn want(&self, wants: BTreeSet<Want>) {
+    pub(crate) fn want(&self, wants: &Wants) {
         let mut old = self.wants.lock();
-        if *old != wants {
-            *old = wants;
+        if *old != *wants {
+            old.clone_from(wants);
             let _ = self.wake_sender.send(&[0]);
         }
     }
 
     fn disconnect(&self, error: &SessionError) {
-        let mut state = self.state.lock();
+        let state = &mut self.published.lock().state;
         // Keep only the first error of an outage, so that the outage is logged once.
         if !state.is_disconnected || (is_auth_failure(error) && !state.is_denied) {
             state.error = Some(error.to_string());
@@ -111,8 +130,12 @@ impl Mirror {
 
     /// Adds a subscription for the calling thread, which is unparked on each new snapshot or error, and when its data is fresh again.
     pub(crate) fn subscribe(&self) -> Arc<Subscription> {
-        let wake_sender = Arc::clone(&self.wake_sender);
-        let new = Arc::new(Subscription { thread: thread::current(), wants: Mutex::default(), state: Mutex::default(), wake_sender });
+        let new = Arc::new(Subscription {
+            thread: thread::current(),
+            wants: Mutex::default(),
+            published: Mutex::default(),
+            wake_sender: Arc::clone(&self.wake_sender),
+        });
         self.subscriptions.lock().push(Arc::clone(&new));
         let _ = self.wake_sender.send(&[0]);
         new
@@ -131,13 +154,16 @@ impl Mirror {
         let mut kept: Option<Session> = None;
         let mut renewals = Renewals::for_command();
         let mut confirmed_until = Moment(0);
+        let mut feeds = Vec::new();
         loop {
             let began = Moment::now();
             let session = match &mut kept {
                 Some(session) => session.reconnect(ensemble.timeout).map(|()| session),
                 none => ensemble.open_for_lease(None).map(|session| none.insert(session)),
             };
-            let Err(error) = session.and_then(|session| self.follow(session, wake_receiver, &mut renewals, &mut confirmed_until));
+            let Err(error) =
+                session.and_then(|session| self.follow(session, wake_receiver, &mut feeds, &mut renewals, &mut confirmed_until));
+            feeds = feeds.into_iter().map(Feed::disconnected).collect();
             // Also start a new session after a long outage, because a restored ensemble rejects a client with a higher zxid indefinitely.
             if matches!(error, SessionError::Expired(_)) || Moment::now() > confirmed_until + ensemble.timeout {
                 kept = None;
@@ -152,10 +178,10 @@ impl Mirror {
         &self,
         session: &mut Session,
         wake_receiver: &UnixDatagram,
+        feeds: &mut Vec<Feed>,
         renewals: &mut Renewals,
         confirmed_until: &mut Moment,
     ) -> Result<std::convert::Infallible, SessionError> {
-        let mut feeds: Vec<Feed> = Vec::new();
         let socket = session.socket();
         let mut lease = sync(session)?;
         let mut retry_at = Moment::now() + ERROR_RETRY;
@@ -164,7 +190,7 @@ impl Mirror {
                 feeds.extend(self.subscriptions.lock()[feeds.len()..].iter().cloned().map(Feed::new));
                 feeds.iter_mut().for_each(Feed::update_wants);
             }
-            if Moment::now() >= sync_at(&feeds, lease) {
+            if Moment::now() >= sync_at(feeds, lease) {
                 lease = sync(session)?;
                 feeds.iter_mut().for_each(|feed| feed.is_changed |= feed.root.is_some());
             }
@@ -172,31 +198,38 @@ impl Mirror {
                 retry_at = Moment::now() + ERROR_RETRY;
                 feeds.iter_mut().for_each(|feed| feed.is_changed |= feed.cache.forget_errors());
             }
-            take_events(session, &mut feeds)?;
+            take_events(session, feeds)?;
             let began = Moment::now();
-            let mut keys = BTreeSet::new();
+            let mut keys = Vec::new();
             for feed in feeds.iter_mut().filter(|feed| feed.is_due(began)) {
                 feed.read_roles(session, renewals, lease.sent)?;
                 keys.extend(feed.cache.batch());
             }
-            let with_acl = keys.iter().filter(|key| feeds.iter().any(|feed| feed.cache.needs_acl(key))).cloned().collect();
-            batch::read(session, &Vec::from_iter(keys), &with_acl, &mut |key, entry| {
-                feeds.iter_mut().for_each(|feed| feed.cache.insert(key, entry));
-            })?;
+            read_for_all(session, feeds, keys)?;
             // Only the events before the last response count. Later ones, which are still in the socket, belong to the next snapshot.
             while let Some(event) = session.next_event() {
                 feeds.iter_mut().for_each(|feed| feed.forget(&event, true));
             }
             *confirmed_until = lease.off_at();
             feeds.iter_mut().for_each(|feed| feed.publish(lease, began));
-            take_events(session, &mut feeds)?;
-            let next = feeds.iter().filter(|feed| feed.is_changed).map(|feed| feed.rest_until).fold(sync_at(&feeds, lease), Moment::min);
+            take_events(session, feeds)?;
+            let next = feeds.iter().filter(|feed| feed.is_changed).map(|feed| feed.rest_until).fold(sync_at(feeds, lease), Moment::min);
             match &socket {
                 Some(socket) => wait_readable(&[wake_receiver, socket], next.remaining()),
                 None => wait_readable(&[wake_receiver], next.remaining().min(BURST_PAUSE)),
             };
         }
     }
+}
+
+/// Reads each key once, and offers the result to every subscription.
+fn read_for_all(session: &mut Session, feeds: &mut [Feed], mut keys: Vec<Key>) -> Result<(), SessionError> {
+    keys.sort();
+    keys.dedup();
+    let with_acl = keys.iter().filter(|key| feeds.iter().any(|feed| feed.cache.needs_acl(key))).collect();
+    batch::read(session, &keys, &with_acl, &mut |key, entry| {
+        feeds.iter_mut().for_each(|feed| feed.cache.insert(key, entry, with_acl.contains(key)));
+    })
 }
 
 fn sync(session: &mut Session) -> Result<Lease, SessionError> {
@@ -221,7 +254,7 @@ fn drain(wake_receiver: &UnixDatagram) -> bool {
     std::iter::from_fn(|| wake_receiver.recv(&mut [0]).ok()).count() > 0
 }
 
-/// The state of one subscription on the current connection.
+/// The mirror thread's state of one subscription.
 struct Feed {
     subscription: Arc<Subscription>,
     cache: Cache,
@@ -252,6 +285,12 @@ impl Feed {
             rest_until: Moment(0),
             overtaken_at: None,
         }
+    }
+
+    /// Prepares for a new connection. The cache is emptied but kept, because it knows what the subscriber has been told.
+    fn disconnected(mut self) -> Self {
+        self.cache.forget(&Event::Missed);
+        Self { cache: self.cache, root: self.root, ..Self::new(self.subscription) }
     }
 
     fn update_wants(&mut self) {
@@ -285,27 +324,27 @@ impl Feed {
         Ok(())
     }
 
-    fn next_snapshot(&mut self) -> Option<Snapshot> {
+    fn next_snapshot(&mut self) -> Option<(ChangeSet, Option<Arc<View>>)> {
         let view = if self.root.is_some() { Some(self.roles.take()?) } else { None };
-        let mut snapshot = self.cache.complete()?.clone();
-        snapshot.view = view.filter(|_| !self.is_undecided).map(Arc::new);
-        Some(snapshot)
+        Some((self.cache.complete()?, view.filter(|_| !self.is_undecided).map(Arc::new)))
     }
 
     /// Publishes a new snapshot or confirms the last one, after the round of reads that `began` under `lease`.
     fn publish(&mut self, lease: Lease, began: Moment) {
         let now = Moment::now();
         let new = if self.is_due(began) { self.next_snapshot() } else { None };
-        let mut state = self.subscription.state.lock();
+        let published = &mut *self.subscription.published.lock();
+        let state = &mut published.state;
         let is_news = new.is_some() || state.fresh_until <= now;
-        if let Some(snapshot) = new {
-            state.snapshot = Arc::new(snapshot);
+        if let Some((changes, view)) = new {
+            published.changes.append(changes);
+            published.view = view;
             self.is_changed = false;
             self.rest_until = now + BURST_PAUSE;
             self.overtaken_at = None;
         }
         if !self.is_changed {
-            *state = MirrorState { snapshot: Arc::clone(&state.snapshot), fresh_until: lease.off_at(), ..MirrorState::default() };
+            *state = MirrorState { fresh_until: lease.off_at(), ..MirrorState::default() };
             if is_news {
                 self.subscription.thread.unpark();
             }

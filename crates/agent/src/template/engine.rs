@@ -1,10 +1,11 @@
 //! The child process that compiles and renders one template. MiniJinja limits the number of steps, but not the stack, memory or time that
 //! one step uses. A separate process keeps a runaway template from crashing the agent.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::sync::LazyLock;
 use std::time::Duration;
 
+use foldhash::HashMap;
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::Kwargs;
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Value};
@@ -13,10 +14,10 @@ use parking_lot::Mutex;
 use procfs::process::Process;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
-use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
-use super::protocol::{self, FunctionCall, Outcome, PATH_BYTES_MAX, TemplateJob, encode};
+use super::parent::{self, ZnodeCopy};
+use super::protocol::{self, EngineLine, PATH_BYTES_MAX, RoleQuery, TemplateJob};
 use super::strict;
 use crate::system::log::foreign;
 
@@ -28,26 +29,28 @@ const CPU_SECONDS_MAX: i64 = 10;
 const LIMITS_INTERVAL: Duration = Duration::from_millis(10);
 const NAME: &str = "template";
 
-/// Caches the results of the template's function calls, so that a repeated call needs no round trip to the parent process.
-static ANSWERS: Mutex<BTreeMap<String, Value>> = Mutex::new(BTreeMap::new());
+/// A function's name and arguments: the path or role, `raw` and `min`.
+type CallKey = (&'static str, String, bool, Option<usize>);
+
+#[derive(Default)]
+struct CallState {
+    znodes: ZnodeCopy,
+    /// The results so far, so that a repeated call is neither parsed nor reported again.
+    answers: HashMap<CallKey, Value>,
+}
+
+static CALLS: LazyLock<Mutex<CallState>> = LazyLock::new(Mutex::default);
 
 /// Reads one request to compile or render a template from standard input, and writes the result to standard output.
 pub(crate) fn run() -> io::Result<()> {
     let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
     std::thread::Builder::new().spawn(enforce_limits)?;
     let job: TemplateJob =
-        receive().ok_or_else(|| io::Error::other("this command is internal; only the agent and `paddock render` start it"))?;
-    let result = compile(&job).and_then(|compiled| if job.host.is_none() { Ok(Json::Null) } else { render(&compiled, &job) });
-    send(&encode(result.map_err(|error| describe(&error))));
+        parent::receive().ok_or_else(|| io::Error::other("this command is internal; only the agent and `paddock render` start it"))?;
+    CALLS.lock().znodes.is_discovery = job.is_discovery;
+    let result = compile(&job).and_then(|compiled| if job.host.is_none() { Ok(String::new()) } else { render(&compiled, &job) });
+    parent::send(&EngineLine::End(result.map_err(|error| describe(&error))));
     Ok(())
-}
-
-fn receive<T: DeserializeOwned>() -> Option<T> {
-    io::stdin().lines().next().and_then(|line| serde_json::from_str(&line.ok()?).ok())
-}
-
-fn send(line: &str) {
-    let _ = paddock_console::print_bytes(line.as_bytes());
 }
 
 /// Exits the process when it exceeds its memory or CPU limit. An rlimit would not work for memory, because it counts address space, and the
@@ -62,7 +65,7 @@ fn enforce_limits() {
             break format!("{CPU_SECONDS_MAX} s of CPU time");
         }
     };
-    send(&encode(Err(format!("the template takes more than {excess}"))));
+    parent::send(&EngineLine::End(Err(format!("the template takes more than {excess}"))));
     std::process::exit(1);
 }
 
@@ -85,7 +88,7 @@ fn compile(job: &TemplateJob) -> Result<Environment<'static>, Error> {
     Ok(environment)
 }
 
-fn render(environment: &Environment<'_>, job: &TemplateJob) -> Result<Json, Error> {
+fn render(environment: &Environment<'_>, job: &TemplateJob) -> Result<String, Error> {
     let is_discovery = job.is_discovery;
     let functions = ["role", "held", "get", "text", "children", "exists"].map(|function| {
         let call = move |name: String, options: Kwargs| match call(function, &name, &options) {
@@ -101,24 +104,26 @@ fn render(environment: &Environment<'_>, job: &TemplateJob) -> Result<Json, Erro
     Ok(String::from_utf8_lossy(&output.0).into())
 }
 
-fn call(function: &str, name: &str, options: &Kwargs) -> Result<Value, Error> {
+fn call(function: &'static str, name: &str, options: &Kwargs) -> Result<Value, Error> {
     let is_raw = ["get", "text", "children"].contains(&function) && options.get::<Option<bool>>("raw")? == Some(true);
     let min = if function == "children" { options.get::<Option<usize>>("min")? } else { None };
     options.assert_all_used()?;
-    let name: String = name.chars().take(PATH_BYTES_MAX + 1).collect();
-    let line = protocol::line(&FunctionCall { function: function.to_owned(), name: name.clone(), is_raw, min });
-    if let Some(value) = ANSWERS.lock().get(&line) {
+    let name = &name[..name.ceil_char_boundary(PATH_BYTES_MAX + 1)];
+    let key = (function, name.to_owned(), is_raw, min);
+    let calls = &mut *CALLS.lock();
+    if let Some(value) = calls.answers.get(&key) {
         return Ok(value.clone());
     }
-    send(&line);
-    let outcome = receive().unwrap_or_else(|| Outcome::Error("the template engine returned no result".to_owned()));
-    let mut answer = outcome.into_result().map_err(own_error)?;
-    if function == "get" {
-        let parsed = serde_json::from_str(answer.as_str().unwrap_or_default());
-        answer = parsed.map_err(|error| unknown(&name, &format!("not JSON ({error}); text() reads plain text")))?;
-    }
-    let value = convert(&name, answer, is_raw)?;
-    ANSWERS.lock().insert(line, value.clone());
+    let answer = match function {
+        "role" => parent::ask(RoleQuery::Holder(name.to_owned())),
+        "held" => parent::ask(RoleQuery::IsHeld(name.to_owned())),
+        "get" => calls.znodes.json(name, is_raw),
+        "text" => calls.znodes.text(name, is_raw).map(Json::from),
+        "children" => calls.znodes.children(name, min.unwrap_or(0), is_raw),
+        _ => calls.znodes.exists(name).map(Json::from),
+    };
+    let value = convert(name, answer.map_err(own_error)?, is_raw)?;
+    calls.answers.insert(key, value.clone());
     Ok(value)
 }
 

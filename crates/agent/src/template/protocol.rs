@@ -1,8 +1,15 @@
-//! The JSON lines that the template engine exchanges with its parent. The engine receives a [`TemplateJob`], sends a [`FunctionCall`] for
-//! each znode or role that the template reads, and finishes with an [`Outcome`]. The parent answers each call with an `Outcome` too.
+//! The messages that the template engine exchanges with its parent. The engine receives a [`TemplateJob`], and sends [`EngineLine`]s, all
+//! as JSON lines. The engine keeps a copy of the parent's snapshot, so that reading a cached znode needs no round trip. The copy changes
+//! only in the response to a `Fetch`, so the parent always knows which entry a reported read has seen.
 
+use std::io::{Read, Write};
+use std::sync::Arc;
+
+use jute::Reader;
+use jute::writer::{write_bool, write_buffer, write_int};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value as Json, json};
+
+use crate::records::snapshot::{Content, Key, Part, Snapshot};
 
 /// The maximum length of a znode path that a template may read. An oversized request would make the server close the connection.
 pub(super) const PATH_BYTES_MAX: usize = 4096;
@@ -21,50 +28,94 @@ pub(super) struct TemplateJob {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct FunctionCall {
-    #[serde(rename = "call")]
-    pub function: String,
-    /// The path of a znode, or the name of a role.
-    pub name: String,
-    #[serde(rename = "raw")]
-    pub is_raw: bool,
-    /// The minimum number of children.
-    pub min: Option<usize>,
+pub(super) struct ZnodeRead {
+    pub key: Key,
+    /// Whether the template only asks if the znode exists.
+    pub is_test: bool,
 }
 
-/// A function's return value, or the final output.
 #[derive(Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Outcome {
-    Ok(Json),
-    Error(String),
-}
-
-impl Outcome {
-    pub(crate) fn into_result(self) -> Result<Json, String> {
-        match self {
-            Self::Ok(value) => Ok(value),
-            Self::Error(why) => Err(why),
-        }
-    }
+pub(super) enum RoleQuery {
+    Holder(String),
+    IsHeld(String),
 }
 
 /// A line that the engine sends.
-#[derive(Deserialize)]
-#[serde(untagged)]
+#[derive(Serialize, Deserialize)]
 pub(super) enum EngineLine {
-    Call(FunctionCall),
-    End(Outcome),
+    /// The engine has answered this read from its copy, and expects no response.
+    Read(ZnodeRead),
+    /// The engine's copy lacks this znode. The response comes from [`send_entries`].
+    Fetch(ZnodeRead),
+    /// The response is a JSON line with a `Result`.
+    Role(RoleQuery),
+    End(Result<String, String>),
 }
 
 pub(super) fn line(message: &impl Serialize) -> String {
-    format!("{}\n", json!(message))
+    serde_json::to_string(message).expect("has only text keys") + "\n"
 }
 
-/// Returns the line of an [`Outcome`].
-pub(super) fn encode(result: Result<Json, String>) -> String {
-    line(&result.map_or_else(Outcome::Error, Outcome::Ok))
+const UNCACHED: i32 = 0;
+const FAILED: i32 = 1;
+const MISSING: i32 = 2;
+const FOUND: i32 = 3;
+
+/// Sends the entries of `keys`, or their absence from `snapshot`. The format is binary, because znode data need not be text.
+pub(super) fn send_entries<'a>(output: &mut impl Write, snapshot: &Snapshot, keys: impl Iterator<Item = &'a Key>) -> std::io::Result<()> {
+    let mut body = Vec::new();
+    for key in keys {
+        let names;
+        let (kind, value) = match snapshot.entries.get(key) {
+            None => (UNCACHED, &[][..]),
+            Some(Err(why)) => (FAILED, why.as_bytes()),
+            Some(Ok(None)) => (MISSING, &[][..]),
+            Some(Ok(Some(content))) if key.1 == Part::Data => (FOUND, &content.data[..]),
+            Some(Ok(Some(content))) => {
+                names = content.names.join("/");
+                (FOUND, names.as_bytes())
+            }
+        };
+        write_buffer(&mut body, Some(key.0.as_bytes()));
+        write_bool(&mut body, key.1 == Part::Data);
+        write_int(&mut body, kind);
+        write_buffer(&mut body, Some(value));
+    }
+    output.write_all(&body.len().to_ne_bytes())?;
+    output.write_all(&body)
 }
+
+/// Applies a message of [`send_entries`] to `snapshot`. Entries arrive without their zxid and ACL.
+pub(super) fn receive_entries(input: &mut impl Read, snapshot: &mut Snapshot) -> Option<()> {
+    let mut length = [0; size_of::<usize>()];
+    input.read_exact(&mut length).ok()?;
+    let mut body = vec![0; usize::from_ne_bytes(length)];
+    input.read_exact(&mut body).ok()?;
+    let mut reader = Reader::with_limit(&body, body.len());
+    while reader.remaining() > 0 {
+        let path = std::str::from_utf8(reader.read_buffer().ok()??).ok()?.to_owned();
+        let part = if reader.read_bool().ok()? { Part::Data } else { Part::Names };
+        let kind = reader.read_int().ok()?;
+        let value = reader.read_buffer().ok()??;
+        let entry = match (kind, part) {
+            (UNCACHED, _) => {
+                snapshot.entries.remove(&(path, part));
+                continue;
+            }
+            (FAILED, _) => Err(std::str::from_utf8(value).ok()?.to_owned()),
+            (MISSING, _) => Ok(None),
+            (_, Part::Data) => Ok(Some(Arc::new(Content { data: value.to_vec(), ..Content::default() }))),
+            (_, Part::Names) => {
+                let names = std::str::from_utf8(value).ok()?.split_terminator('/').map(str::to_owned).collect();
+                Ok(Some(Arc::new(Content { names, ..Content::default() })))
+            }
+        };
+        snapshot.entries.insert((path, part), entry);
+    }
+    Some(())
+}
+
+pub(super) const NOT_READ: &str = "not read yet";
 
 /// Formats the error of a function call. `subject` comes from the template, so it is shortened and escaped.
 pub(super) fn unknown(subject: &str, why: &str) -> String {
@@ -76,16 +127,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lines_of_the_engine_are_told_apart() {
-        let call = line(&FunctionCall { function: "children".to_owned(), name: "/a".to_owned(), is_raw: false, min: Some(2) });
-        assert_eq!(call, "{\"call\":\"children\",\"min\":2,\"name\":\"/a\",\"raw\":false}\n");
-        assert!(matches!(serde_json::from_str(&call), Ok(EngineLine::Call(FunctionCall { min: Some(2), .. }))));
-        for (result, text) in
-            [(Ok(Json::Null), "{\"ok\":null}\n"), (Ok("a".into()), "{\"ok\":\"a\"}\n"), (Err("b".to_owned()), "{\"error\":\"b\"}\n")]
-        {
-            assert_eq!(encode(result.clone()), text);
-            let Ok(EngineLine::End(outcome)) = serde_json::from_str(text) else { panic!("{text} is no outcome") };
-            assert_eq!(outcome.into_result(), result);
-        }
+    fn the_engine_gets_an_equal_copy_of_each_kind_of_entry() {
+        let content = |data: &[u8], names: &[&str]| {
+            let names = names.iter().copied().map(String::from).collect();
+            Ok(Some(Arc::new(Content { data: data.to_vec(), names, ..Content::default() })))
+        };
+        let entries = [
+            ("/a", Part::Data, content(b"\xff\n", &[])),
+            ("/a", Part::Names, content(b"", &["b", "ä"])),
+            ("/a/b", Part::Data, content(&vec![1; 2 << 20], &[])),
+            ("/a/b", Part::Names, content(b"", &[])),
+            ("/c", Part::Data, Ok(None)),
+            ("/d", Part::Names, Err("no permission".to_owned())),
+        ];
+        let entries = entries.into_iter().map(|(path, part, entry)| ((path.to_owned(), part), entry)).collect();
+        let snapshot = Snapshot { entries, view: None };
+        let dropped = ("/dropped".to_owned(), Part::Data);
+        let mut copy = Snapshot::default();
+        copy.entries.insert(dropped.clone(), Ok(None));
+        let mut message = Vec::new();
+        send_entries(&mut message, &snapshot, snapshot.entries.keys().chain([&dropped])).unwrap();
+        receive_entries(&mut &message[..], &mut copy).unwrap();
+        assert!(copy.entries == snapshot.entries);
     }
 }

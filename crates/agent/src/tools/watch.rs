@@ -1,23 +1,23 @@
 //! `paddock watch`: reports changes to a znode or subtree. It compares consistent snapshots instead of forwarding watch events, so that it
 //! also reports the net effect of changes made during an outage.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use clap::Args;
 use paddock_console::characters::json_escaped;
 use paddock_console::notation::add_data;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::connection::{Connection, Exit, FAILED, print, warn};
 use super::signals;
 use crate::records::names;
-use crate::records::snapshot::{Content, Part, Snapshot, Want};
+use crate::records::snapshot::{Content, Entry, Part, Replaced, Snapshot, Want};
 use crate::session::mirror::Mirror;
 use crate::system::clock::{Moment, parse_duration};
 use crate::system::process::{Group, POLL};
@@ -48,24 +48,30 @@ pub struct Arguments {
     program: Vec<OsString>,
 }
 
-/// Maps each path to the znode's data and, unless the watch is recursive, the names of its children.
-type Znodes = BTreeMap<String, (Arc<Content>, Option<Vec<String>>)>;
-
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 
-/// What the output or the program has been told.
+#[derive(Serialize)]
+struct ReportLine {
+    changes: Vec<Map<String, Value>>,
+    event: &'static str,
+}
+
+/// What the output or the program has yet to be told.
 #[derive(Default)]
 struct Reports {
-    /// The state of the last successful report.
-    accepted: Option<Znodes>,
-    /// The state of the last report, successful or not.
-    latest: Option<Znodes>,
-    /// The paths in all failed reports since then. The program may have applied some, so the next report repeats them even if their
-    /// changes have been undone.
-    unconfirmed: BTreeSet<String>,
+    is_recursive: bool,
+    snapshot: Snapshot,
+    is_initial_accepted: bool,
+    /// The paths that have changed since the last successful report, and whether each existed at that time. The program may have applied a
+    /// part of a failed report, so a path stays here even if its change is undone.
+    pending: BTreeMap<String, bool>,
     /// When to repeat a failed report, and the delay that led to that time.
     retry: Option<(Moment, Duration)>,
+}
+
+fn existing(entry: Option<&Entry>) -> Option<&Content> {
+    entry?.as_ref().ok()?.as_deref()
 }
 
 impl Reports {
@@ -73,22 +79,59 @@ impl Reports {
         self.retry.is_some_and(|(at, _)| Moment::now() >= at)
     }
 
-    fn line(&self, znodes: &Znodes) -> String {
-        let changes = changes(self.accepted.as_ref().unwrap_or(&Znodes::new()), znodes, &self.unconfirmed);
-        let line = json!({ "event": if self.accepted.is_none() { "initial" } else { "changed" }, "changes": changes });
-        json_escaped(&line.to_string(), false) + "\n"
+    /// Notes an update of the snapshot. Returns whether it must be reported.
+    fn note(&mut self, replaced: Replaced) -> Result<bool, String> {
+        self.snapshot.require_readable(replaced.iter().map(|(key, _)| key))?;
+        let mut has_changed = false;
+        for (key, old) in replaced.into_iter().filter(|((_, part), _)| *part == Part::Data || !self.is_recursive) {
+            let old = existing(old.as_ref());
+            let new = existing(self.snapshot.entries.get(&key));
+            let is_different = match key.1 {
+                Part::Data => old != new,
+                Part::Names => old.zip(new).is_some_and(|(old, new)| old.names != new.names),
+            };
+            if is_different {
+                self.pending.entry(key.0).or_insert(old.is_some());
+                has_changed = true;
+            }
+        }
+        Ok(has_changed)
     }
 
-    fn accept(&mut self, znodes: Znodes) {
-        *self = Self { accepted: Some(znodes.clone()), latest: Some(znodes), ..Self::default() };
+    /// Lists deleted znodes first, with children before their parents, and then the others, with parents before their children.
+    fn line(&self) -> String {
+        let mut changes = Vec::new();
+        let mut written = Vec::new();
+        for (path, has_existed) in &self.pending {
+            let mut change = Map::new();
+            change.insert("path".to_owned(), path.as_str().into());
+            let Some(content) = existing(self.snapshot.get(path, Part::Data)) else {
+                change.insert("type".to_owned(), "deleted".into());
+                changes.push(change);
+                continue;
+            };
+            change.insert("type".to_owned(), if *has_existed { "changed" } else { "created" }.into());
+            change.insert("mzxid".to_owned(), content.zxid.into());
+            if !self.is_recursive {
+                change.extend(existing(self.snapshot.get(path, Part::Names)).map(|list| ("children".to_owned(), json!(list.names))));
+            }
+            add_data(&mut change, Some(&content.data));
+            written.push(change);
+        }
+        changes.reverse();
+        changes.append(&mut written);
+        let line = ReportLine { changes, event: if self.is_initial_accepted { "changed" } else { "initial" } };
+        json_escaped(&serde_json::to_string(&line).expect("has only text keys"), false) + "\n"
+    }
+
+    fn accept(&mut self) {
+        self.is_initial_accepted = true;
+        self.pending.clear();
+        self.retry = None;
     }
 
     /// Records a failed report, and returns the delay before the next attempt.
-    fn fail(&mut self, znodes: Znodes) -> Duration {
-        let accepted = |path: &String| self.accepted.as_ref()?.get(path);
-        let paths = znodes.keys().chain(self.accepted.iter().flat_map(BTreeMap::keys));
-        self.unconfirmed.extend(paths.filter(|path| accepted(path) != znodes.get(*path)).cloned());
-        self.latest = Some(znodes);
+    fn fail(&mut self) -> Duration {
         let delay = self.retry.map_or(RETRY_DELAY_MIN, |(_, delay)| RETRY_DELAY_MAX.min(delay * 2));
         self.retry = Some((Moment::now() + delay, delay));
         delay
@@ -111,39 +154,38 @@ impl Arguments {
         let is_stopping = signals::stopping().map_err(|why| (FAILED, why))?;
         let path = || self.path.clone();
         let subscription = mirror.subscribe();
-        subscription.want(if self.recursive { [Want::Tree(path())].into() } else { [Want::Data(path()), Want::Names(path())].into() });
-        let mut reports = Reports::default();
+        let wants = if self.recursive { vec![Want::Tree(path())] } else { vec![Want::Data(path()), Want::Names(path())] };
+        subscription.want(&wants.into_iter().collect());
+        let mut reports = Reports { is_recursive: self.recursive, ..Reports::default() };
         let mut was_stale = false;
-        let mut seen = Arc::default();
         while !is_stopping() {
-            let state = subscription.state();
-            if let Some(why) = state.error.as_ref().filter(|_| state.is_denied && reports.latest.is_none()) {
+            // Even a missing znode has an entry.
+            let was_loaded = !reports.snapshot.entries.is_empty();
+            let (state, replaced) = subscription.update(&mut reports.snapshot);
+            if let Some(why) = state.error.as_ref().filter(|_| state.is_denied && !was_loaded) {
                 return Err((FAILED, why.clone()));
             }
-            let is_stale = Moment::now() >= state.fresh_until && (reports.latest.is_some() || state.error.is_some());
+            let is_stale = Moment::now() >= state.fresh_until && (was_loaded || state.error.is_some());
             if is_stale != std::mem::replace(&mut was_stale, is_stale) {
                 if is_stale {
                     warn(&format!("{}; trying again", state.why_stale()));
                 }
-                if self.program.is_empty() && !self.once && reports.latest.is_some() {
+                if self.program.is_empty() && !self.once && was_loaded {
                     print(format!("{}\n", json!({ "event": if is_stale { "stale" } else { "fresh" }, "changes": [] })))?;
                 }
             }
-            if (!Arc::ptr_eq(&seen, &state.snapshot) || reports.is_retry_due())
-                && let Some(znodes) = self.read(&state.snapshot)
-            {
-                let znodes = znodes.map_err(|why| (FAILED, why))?;
-                seen = state.snapshot;
-                if self.once && reports.latest.is_none() {
-                    reports.accept(znodes);
-                } else if reports.latest.as_ref() != Some(&znodes) || reports.is_retry_due() {
-                    match self.deliver(reports.line(&znodes), &is_stopping)? {
-                        Delivery::Failed(why) if self.once => return Err((FAILED, why)),
-                        Delivery::Failed(why) => warn(&format!("{why}; trying again in {:?}, or at the next change", reports.fail(znodes))),
-                        Delivery::Done if !self.once => reports.accept(znodes),
-                        Delivery::Done | Delivery::Closed => return Ok(0),
-                        Delivery::Interrupted => break,
-                    }
+            let is_initial = !was_loaded && !replaced.is_empty();
+            let has_changed = reports.note(replaced).map_err(|why| (FAILED, why))?;
+            if is_initial && self.once {
+                reports.accept();
+                continue;
+            } else if is_initial || has_changed || reports.is_retry_due() {
+                match self.deliver(reports.line(), &is_stopping)? {
+                    Delivery::Failed(why) if self.once => return Err((FAILED, why)),
+                    Delivery::Failed(why) => warn(&format!("{why}; trying again in {:?}, or at the next change", reports.fail())),
+                    Delivery::Done if !self.once => reports.accept(),
+                    Delivery::Done | Delivery::Closed => return Ok(0),
+                    Delivery::Interrupted => break,
                 }
                 continue;
             }
@@ -152,18 +194,6 @@ impl Arguments {
         }
         // A script must not mistake the signal for the change that it awaits.
         Ok(self.once.then(signals::reraise_stop).flatten().unwrap_or(0))
-    }
-
-    fn read(&self, snapshot: &Snapshot) -> Option<Result<Znodes, String>> {
-        if self.recursive {
-            let tree = snapshot.tree(std::slice::from_ref(&self.path))?;
-            return Some(tree.map(|tree| tree.znodes.into_iter().map(|(path, content)| (path, (content, None))).collect()));
-        }
-        Some(match (snapshot.get(&self.path, Part::Data)?, snapshot.get(&self.path, Part::Names)?) {
-            (Err(why), _) | (_, Err(why)) => Err(format!("{}: {why}", self.path)),
-            (Ok(Some(data)), Ok(Some(list))) => Ok([(self.path.clone(), (Arc::clone(data), Some(list.names.clone())))].into()),
-            _ => Ok(Znodes::new()),
-        })
     }
 
     /// Prints `line` or, if the user gave `paddock watch` a program, runs that program with `line` as its input.
@@ -188,19 +218,4 @@ impl Arguments {
         };
         Ok(Delivery::Failed(why))
     }
-}
-
-fn changes(old: &Znodes, new: &Znodes, unconfirmed: &BTreeSet<String>) -> Vec<Value> {
-    let gone: BTreeSet<&String> = old.keys().chain(unconfirmed).filter(|path| !new.contains_key(*path)).collect();
-    let deleted = gone.into_iter().rev().map(|path| json!({ "type": "deleted", "path": path }));
-    let written = new.iter().filter(|(path, znode)| old.get(*path) != Some(znode) || unconfirmed.contains(*path));
-    let written = written.map(|(path, (content, children))| {
-        let kind = if old.contains_key(path) { "changed" } else { "created" };
-        let fields = [("type", json!(kind)), ("path", json!(path)), ("mzxid", json!(content.zxid))].into_iter();
-        let mut change: Map<_, _> =
-            fields.chain(children.as_ref().map(|names| ("children", json!(names)))).map(|(key, value)| (key.to_owned(), value)).collect();
-        add_data(&mut change, Some(&content.data));
-        Value::Object(change)
-    });
-    deleted.chain(written).collect()
 }
