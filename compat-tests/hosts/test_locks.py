@@ -199,6 +199,44 @@ def test_a_lock_and_its_queue_survive_a_leader_change(scene):
     scene.wait_text(waiter.out, "held")
 
 
+def test_a_handover_wakes_only_the_next_waiter(scene):
+    """A waiter that is woken names the new holder."""
+    contenders = []
+    for count in range(1, 6):
+        contenders.append(hold(scene, "/lock"))
+        scene.wait_text(*((contenders[-1].log, "waiting for") if count > 1 else (contenders[0].out, "held")))
+    first, second, leaving, fourth, last = contenders
+    first.stdin.close()
+    scene.wait_text(second.out, "held")
+    # Its successor must not mistake this for a handover.
+    end(leaving)
+    scene.wait_text(fourth.log, f'pid {second.pid}"')
+    assert read(fourth.out) == ""
+    second.stdin.close()
+    scene.wait_text(fourth.out, "held")
+    fourth.stdin.close()
+    scene.wait_text(last.out, "held")
+    assert read(last.log).count("waiting for") == 1
+
+
+def test_a_waiter_follows_a_contender_that_it_cannot_read(scene):
+    scene.zk.ensure_path("/lock")
+    hidden = scene.zk.create("/lock/x-lock-", acl=[make_digest_acl("ann", "word", all=True)], sequence=True, ephemeral=True)
+    waiter = hold(scene, "/lock")
+    scene.wait_text(waiter.log, "waiting for")
+    scene.zk.delete(hidden)
+    scene.wait_text(waiter.out, "held")
+
+
+def test_each_candidate_reports_a_new_leader(scene):
+    candidates = []
+    for name in "abc":
+        candidates.append(scene.start(PADDOCK, "elect", "/leader", *PATIENT, "--value", name))
+        scene.wait_text(candidates[-1].out, '"leader":"a"')
+    end(candidates[0])
+    scene.wait_text(candidates[2].out, '{"event":"following","leader":"b"}')
+
+
 @pytest.mark.profiles
 def test_slots_limit_the_number_of_holders(scene):
     holders = [hold(scene, "/lock", "--slots", "2") for _ in range(2)]

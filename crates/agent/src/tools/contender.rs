@@ -3,6 +3,9 @@
 //! The lock must interoperate with Curator and kazoo. Curator sorts contenders by the text after `lock-` (`latch-` in `LeaderLatch`), and
 //! kazoo by the text after `__lock__`. No single name suits both, so one multi creates an ephemeral sequential znode for each marker:
 //! `paddock-SESSION-SLOTS-MARKER0000000007`. kazoo ignores names without its marker, and Curator sorts them after all real contenders.
+//!
+//! A waiter for a single-slot lock watches only its predecessor, so a handover wakes one waiter. Other waiters watch the whole queue:
+//! any holder can free one of several slots, and each candidate of an election reports the new leader.
 
 use std::collections::BTreeMap;
 use std::os::unix::net::UnixStream;
@@ -31,7 +34,8 @@ pub(crate) enum LockEvent {
     /// A server has opened a session.
     Connected,
     /// Another contender holds the lock. `data` and `session` are those of its znode, and are empty if an ACL hides them.
-    Waiting { znode: String, data: String, session: Option<i64> },
+    /// `is_watched` says whether another event will follow when that holder leaves.
+    Waiting { znode: String, data: String, session: Option<i64>, is_watched: bool },
     /// This process has acquired or renewed the lock, with this fencing token and lease.
     Held(i64, Lease),
     /// No server answers; the session keeps trying.
@@ -196,7 +200,7 @@ impl Contender {
         };
         layout.agree_on_slots(session, &self.path, self.slots)?;
         if leases.len() >= self.slots.into() {
-            return self.wait_behind(session, Some(&format!("{parent}/{}", leases[0]))).map(|()| None);
+            return self.wait_behind(session, Some(&format!("{parent}/{}", leases[0])), true).map(|()| None);
         }
         let exchanged = session.multi(&format!("create {lease}"), |multi| {
             inner.znodes.iter().for_each(|znode| multi.delete(znode, ANY_VERSION));
@@ -209,7 +213,8 @@ impl Contender {
         let owner = format!("paddock-{:x}-{slots}-", session.id().0);
         let markers = &MARKERS[..if self.is_election { 3 } else { 2 }];
         let acl = self.acl();
-        let Some(children) = unless(ErrorCode::NO_NODE, session.children(path, true))? else {
+        let watches_queue = slots > 1 || self.is_election || self.semaphore.is_some();
+        let Some(children) = unless(ErrorCode::NO_NODE, session.children(path, watches_queue))? else {
             return ensure_path(session, path, &acl).map(|()| None);
         };
         let places = queue(&children);
@@ -242,6 +247,9 @@ impl Contender {
                 renewed_at: None,
             }));
         }
+        if !watches_queue && !watch_deletion(session, path, places[at - 1].names[0])? {
+            return Ok(None);
+        }
         let mut holder = Some(format!("{path}/{}", places[0].names[0]));
         if let Some(parent) = self.semaphore.map(|layout| layout.leases(&self.path)) {
             // Report a holder only if all slots are taken. Brief contention on the mutex that protects the semaphore must not make `--wait
@@ -249,16 +257,16 @@ impl Contender {
             let leases = unless(ErrorCode::NO_NODE, session.children(&parent, true))?.unwrap_or_default();
             holder = (leases.len() >= self.slots.into()).then(|| format!("{parent}/{}", leases[0]));
         }
-        self.wait_behind(session, holder.as_deref()).map(|()| None)
+        self.wait_behind(session, holder.as_deref(), watches_queue || at == 1).map(|()| None)
     }
 
     /// Reports the lock holder's znode to the main thread, and waits for a watch event or a request to stop contending.
-    fn wait_behind(&self, session: &mut Session, holder: Option<&str>) -> Result<(), SessionError> {
+    fn wait_behind(&self, session: &mut Session, holder: Option<&str>, is_watched: bool) -> Result<(), SessionError> {
         if let Some(holder) = holder {
             let Some(first) = unless(ErrorCode::NO_NODE, unless(ErrorCode::NO_AUTH, session.get(holder, false)))? else { return Ok(()) };
             let owner = first.as_ref().map(|(_, stat)| stat.ephemeral_owner).filter(|&owner| owner != 0);
             let data = String::from_utf8_lossy(&first.and_then(|(data, _)| data).unwrap_or_default()).into_owned();
-            (self.notify)(LockEvent::Waiting { znode: session.full_path(holder), data, session: owner });
+            (self.notify)(LockEvent::Waiting { znode: session.full_path(holder), data, session: owner, is_watched });
         }
         while !self.wait(session, Moment::now() + session.timeout() / 6)? {
             session.sync(&self.path)?;
@@ -296,6 +304,19 @@ impl Contender {
             };
         }
         Ok(true)
+    }
+}
+
+/// Watches for the deletion of a contender's znode. Returns `false` if the znode is gone already.
+fn watch_deletion(session: &mut Session, parent: &str, name: &str) -> Result<bool, SessionError> {
+    // Unlike a data watch, a child watch is not triggered by the holder's renewals.
+    match unless(ErrorCode::NO_NODE, unless(ErrorCode::NO_AUTH, session.children(&format!("{parent}/{name}"), true)))? {
+        Some(Some(_)) => Ok(true),
+        // A znode that an ACL hides cannot be watched, but its parent can.
+        Some(None) => {
+            Ok(unless(ErrorCode::NO_NODE, session.children(parent, true))?.is_some_and(|names| names.iter().any(|own| own == name)))
+        }
+        None => Ok(false),
     }
 }
 

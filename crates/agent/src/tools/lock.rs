@@ -219,10 +219,12 @@ impl Queue {
                     return Ok((token, lease));
                 }
                 Ok(LockInput::LockEvent(LockEvent::Connected)) => first_attempt = timeout * 2,
-                Ok(LockInput::LockEvent(LockEvent::Waiting { znode, data: leader, session })) => {
-                    let held = format!("it is held by {}", describe_holder(&znode, &leader, session));
+                Ok(LockInput::LockEvent(LockEvent::Waiting { znode, data: leader, session, is_watched })) => {
+                    let holder = describe_holder(&znode, &leader, session);
+                    // The holder may change unnoticed while other waiters are ahead.
+                    let held = format!("it {} held by {holder}", if is_watched { "is" } else { "was last seen" });
                     if !is_election && self.wait != Some(Duration::ZERO) && obstacle.as_ref() != Some(&held) {
-                        warn(&format!("waiting for {}: {held}", self.path));
+                        warn(&format!("waiting for {}: it is held by {holder}", self.path));
                     }
                     obstacle = Some(held);
                     status = self.conflict_exit_code;
