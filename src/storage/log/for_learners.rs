@@ -9,7 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::mark::read_mark;
-use super::scanner::{LogScanner, Place, find};
+use super::offset_index::Place;
+use super::scanner::{LogScanner, find};
 use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
@@ -22,6 +23,8 @@ use crate::zab::{HistorySlice, follows};
 const ZOOKEEPER_SIZE_FACTOR: f64 = 0.33;
 /// A Paddock learner logs and applies a DIFF as it arrives, so the smaller of log and snapshot is the cheaper one.
 const PADDOCK_SIZE_FACTOR: f64 = 1.0;
+/// The maximum number of remembered slice ends.
+const PLACES_MAX: usize = 64;
 
 /// Limits on reading the transaction log to synchronize a learner.
 #[derive(Clone, Copy, Debug)]
@@ -45,13 +48,15 @@ impl HistoryReaderSettings {
 pub struct HistoryReader {
     log: LogScanner,
     settings: HistoryReaderSettings,
+    /// Where recent slices ended, newest last, so that the next slice needs no search.
+    places: Vec<Place>,
 }
 
 impl HistoryReader {
     /// A reader over the directories of snapshots and log.
     #[must_use]
     pub fn new(fs: Arc<dyn FileSystem>, snap_dir: &Path, log_dir: &Path, settings: HistoryReaderSettings) -> Self {
-        Self { log: LogScanner::new(fs, snap_dir, log_dir), settings }
+        Self { log: LogScanner::new(fs, snap_dir, log_dir), settings, places: Vec::new() }
     }
 
     /// Reads the next consecutive txns after `after`, however long the remaining log is. Returns `None` if the log does not reach back that
@@ -85,7 +90,7 @@ impl HistoryReader {
 
     fn try_read(&mut self, after: Zxid, bytes_max: Option<u64>) -> Result<Option<HistorySlice>, StorageError> {
         let logs = list_logs(self.log.fs.as_ref(), &self.log.log_dir)?;
-        let place = match self.log.take_place(after, &logs) {
+        let place = match self.take_place(after, &logs) {
             Some(place) => place,
             None => match find(self.log.fs.as_ref(), &self.log.log_dir, after)? {
                 Some((place, _)) if place.zxid == after => place,
@@ -110,8 +115,19 @@ impl HistoryReader {
             }
             true
         };
-        self.log.scan_from(after, Some(place), &mut take).1?;
-        Ok(Some(slice))
+        let (at, last, end) = self.log.scan_from(after, Some(place), &mut take);
+        self.places.retain(|place| place.zxid != at);
+        if self.places.len() == PLACES_MAX {
+            self.places.remove(0);
+        }
+        self.places.extend(last);
+        end.map(|_| Some(slice))
+    }
+
+    /// Forgets the location of `zxid`, and returns it if its file is still in `logs`.
+    fn take_place(&mut self, zxid: Zxid, logs: &[(Zxid, String)]) -> Option<Place> {
+        let place = self.places.remove(self.places.iter().position(|place| place.zxid == zxid)?);
+        logs.iter().any(|(file, _)| *file == place.file).then_some(place)
     }
 
     /// The size of the log from the record at `place` on, excluding the preallocated space in the current file.
@@ -185,7 +201,7 @@ mod tests {
                 }
                 assert_eq!(seen, (after + 1..=9).collect::<Vec<_>>());
                 let logs = list_logs(&RealFileSystem, dir.path()).expect("readable");
-                assert!((after..9).all(|zxid| reader.log.take_place(Zxid(zxid), &logs).is_none()), "a place is used up");
+                assert!((after..9).all(|zxid| reader.take_place(Zxid(zxid), &logs).is_none()), "a place is used up");
             }
         }
     }

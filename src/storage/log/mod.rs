@@ -7,6 +7,7 @@ pub(super) mod epoch_ends;
 pub(super) mod for_learners;
 pub(super) mod mark;
 pub(super) mod needed;
+mod offset_index;
 pub(super) mod reader;
 pub(super) mod scanner;
 pub(super) mod writer;

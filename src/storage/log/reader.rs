@@ -15,6 +15,8 @@ use crate::storage::layout::{
 
 /// Bytes read at once.
 const WINDOW_BYTES: usize = 4 << 20;
+/// The size of the first read of a reader that may need only a few records.
+const FIRST_WINDOW_BYTES: usize = 32 << 10;
 /// Bytes read at once to find the sector of a read error.
 const PROBE_BYTES: usize = 512;
 /// Copying tools are assumed to read files in multiples of this size.
@@ -104,7 +106,11 @@ pub struct LogReader {
     pub(in crate::storage) len: u64,
     window: Vec<u8>,
     window_at: u64,
+    /// The size of the next read. It doubles up to [`WINDOW_BYTES`].
+    window_bytes: usize,
     position: u64,
+    /// Whether the bytes after an empty record header must all be zeros for the end to be clean.
+    pub(super) verifies_padding: bool,
 }
 
 impl LogReader {
@@ -115,7 +121,21 @@ impl LogReader {
     pub fn open(fs: &dyn FileSystem, path: &Path) -> Result<Self, StorageError> {
         let file = fs.open(path).context("open", path)?;
         let len = file.len().context("stat", path)?;
-        Ok(Self { path: path.to_path_buf(), file, len, window: Vec::new(), window_at: 0, position: FILE_HEADER_BYTES as u64 })
+        Ok(Self {
+            path: path.to_path_buf(),
+            file,
+            len,
+            window: Vec::new(),
+            window_at: 0,
+            window_bytes: WINDOW_BYTES,
+            position: FILE_HEADER_BYTES as u64,
+            verifies_padding: true,
+        })
+    }
+
+    /// Opens a log file of which only a few records may be needed.
+    pub(super) fn open_for_part(fs: &dyn FileSystem, path: &Path) -> Result<Self, StorageError> {
+        Ok(Self { window_bytes: FIRST_WINDOW_BYTES, ..Self::open(fs, path)? })
     }
 
     /// The header; `None` if the file does not begin with one.
@@ -282,7 +302,7 @@ impl LogReader {
             return Ok(Err((!is_padding(bytes)).then(|| "a record's header is truncated".to_owned())));
         };
         if header.len == 0 && header.checksum == 0 {
-            return Ok(Err((!self.is_padding_from(at)?).then(|| "bytes follow the last record".to_owned())));
+            return Ok(Err((self.verifies_padding && !self.is_padding_from(at)?).then(|| "bytes follow the last record".to_owned())));
         }
         let Some(len) = plausible_len(bytes) else { return Ok(Err(Some(format!("a record of {} bytes", header.len)))) };
         if at + (RECORD_OVERHEAD_BYTES + len) as u64 > self.len {
@@ -353,7 +373,8 @@ impl LogReader {
 
     fn fill(&mut self, at: u64, n: usize) -> Result<(), StorageError> {
         // The file may have been truncated since its length, or an offset in it, was read.
-        let wanted = (n.max(WINDOW_BYTES) as u64).min(self.len.saturating_sub(at)) as usize;
+        let wanted = (n.max(self.window_bytes) as u64).min(self.len.saturating_sub(at)) as usize;
+        self.window_bytes = WINDOW_BYTES.min(2 * self.window_bytes);
         self.window_at = at;
         if self.window.len() != wanted {
             self.window = vec![0; wanted];

@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use super::cursor::{LogStep, walk_log};
 use super::mark::last_marked;
+use super::offset_index::{OffsetIndex, Place};
 use super::reader::{LogEntry, LogReader};
 use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
@@ -18,8 +19,6 @@ use crate::storage::layout::i64_at;
 use crate::storage::names::{is_bridged, list_logs, list_snapshots};
 use crate::storage::recovery::scrub::is_gone;
 
-/// Maximum number of scan end positions that are cached.
-const PLACES_MAX: usize = 64;
 /// Offset of the time in a txn (docs/protocol/files.md §3.4).
 const TIME_AT: usize = 20;
 
@@ -49,15 +48,6 @@ pub(crate) struct LogStart {
     pub time_ms: i64,
     /// The disk space that the file uses.
     pub bytes: u64,
-}
-
-/// The location of a record in the log.
-#[derive(Clone, Copy)]
-pub(super) struct Place {
-    pub(super) zxid: Zxid,
-    /// The zxid in the name of the file.
-    pub(super) file: Zxid,
-    pub(super) offset: u64,
 }
 
 /// State of one scan.
@@ -95,15 +85,14 @@ pub(crate) struct LogScanner {
     pub(super) fs: Arc<dyn FileSystem>,
     pub(super) snap_dir: PathBuf,
     pub(super) log_dir: PathBuf,
-    /// Where recent scans ended, newest last, so that a scan can resume without rereading the file.
-    places: Vec<Place>,
+    offsets: OffsetIndex,
 }
 
 impl LogScanner {
     /// A reader over the directories of snapshots and log.
     #[must_use]
     pub(crate) fn new(fs: Arc<dyn FileSystem>, snap_dir: &Path, log_dir: &Path) -> Self {
-        Self { fs, snap_dir: snap_dir.to_path_buf(), log_dir: log_dir.to_path_buf(), places: Vec::new() }
+        Self { fs, snap_dir: snap_dir.to_path_buf(), log_dir: log_dir.to_path_buf(), offsets: OffsetIndex::default() }
     }
 
     /// Calls `visit` for the txn `after`, if it is in the log, and for each later txn until `visit` returns false. Returns the last
@@ -113,71 +102,69 @@ impl LogScanner {
     /// When a file cannot be read.
     pub(crate) fn scan(&mut self, after: Zxid, visit: &mut dyn FnMut(Zxid, &[u8]) -> bool) -> Result<(Zxid, ScanEnd), StorageError> {
         let durable = last_marked(self.fs.as_ref(), &self.log_dir)?;
-        match self.scan_from(after, self.place_of(after), visit) {
-            (at, Ok(ScanEnd::Complete)) if durable > Some(at) => Ok((at, ScanEnd::Gap)),
-            (at, Err(error)) if is_gone(&error) => Ok((at, ScanEnd::Gap)),
-            (at, end) => Ok((at, end?)),
+        match self.scan_from(after, None, visit) {
+            (at, _, Ok(ScanEnd::Complete)) if durable > Some(at) => Ok((at, ScanEnd::Gap)),
+            (at, _, Err(error)) if is_gone(&error) => Ok((at, ScanEnd::Gap)),
+            (at, _, end) => Ok((at, end?)),
         }
     }
 
-    fn place_of(&self, zxid: Zxid) -> Option<Place> {
-        self.places.iter().find(|place| place.zxid == zxid).copied()
-    }
-
-    /// Removes the cached location of `zxid`, and returns it if its file is still in `logs`.
-    pub(super) fn take_place(&mut self, zxid: Zxid, logs: &[(Zxid, String)]) -> Option<Place> {
-        let place = self.place_of(zxid)?;
-        self.places.retain(|place| place.zxid != zxid);
-        logs.iter().any(|(file, _)| *file == place.file).then_some(place)
-    }
-
     /// Calls `visit` for the txn `after`, if it is in the log, and for each later txn until `visit` returns false. A missing log file is an
-    /// error. `place` is the cached file and offset of the txn `after`.
+    /// error. `place` is the location of the txn `after`, if the caller knows it. Also returns the location of the last accepted txn.
     pub(super) fn scan_from(
         &mut self,
         after: Zxid,
         place: Option<Place>,
         visit: &mut dyn FnMut(Zxid, &[u8]) -> bool,
-    ) -> (Zxid, Result<ScanEnd, StorageError>) {
+    ) -> (Zxid, Option<Place>, Result<ScanEnd, StorageError>) {
         let mut scan = Scan { at: after, last: None, is_broken: false };
-        let end = self.scan_files(&mut scan, place, visit);
-        self.places.retain(|place| place.zxid != scan.at);
-        if self.places.len() == PLACES_MAX {
-            self.places.remove(0);
-        }
-        self.places.extend(scan.last.filter(|place| place.zxid == scan.at));
-        (scan.at, end)
+        let mut offsets = std::mem::take(&mut self.offsets);
+        let end = self.scan_files(&mut scan, &mut offsets, place, visit);
+        self.offsets = offsets;
+        (scan.at, scan.last.filter(|place| place.zxid == scan.at), end)
     }
 
     fn scan_files(
         &self,
         scan: &mut Scan,
+        offsets: &mut OffsetIndex,
         place: Option<Place>,
         visit: &mut dyn FnMut(Zxid, &[u8]) -> bool,
     ) -> Result<ScanEnd, StorageError> {
         let logs = list_logs(self.fs.as_ref(), &self.log_dir)?;
+        let Some(&(newest, _)) = logs.last() else { return Ok(ScanEnd::Complete) };
         let by_place = place.and_then(|place| logs.iter().position(|(name, _)| *name == place.file));
         let first = by_place.or_else(|| logs.iter().rposition(|(name, _)| *name <= scan.at)).unwrap_or(0);
-        let open = |(file, name): &(Zxid, String)| {
-            let mut log = LogReader::open(self.fs.as_ref(), &self.log_dir.join(name))?;
-            if let Some(place) = place.filter(|place| place.file == *file) {
-                // Verify the cached offset, because the file may have been rewritten.
-                let beginning = log.position();
-                log.seek(place.offset);
-                let is_there = matches!(log.read_next()?, LogEntry::Record { zxid, .. } if zxid == place.zxid);
-                log.seek(if is_there { place.offset } else { beginning });
-            }
+        let open = |(file, name): &(Zxid, String)| -> Result<LogReader, StorageError> {
+            let mut log = LogReader::open_for_part(self.fs.as_ref(), &self.log_dir.join(name))?;
+            // Records that lie hidden in the padding matter only before a new epoch. Within an epoch, the next zxid reveals their loss.
+            log.verifies_padding = file.epoch() < newest.epoch();
             Ok(log)
         };
+        let mut first_log = open(&logs[first])?;
+        let beginning = first_log.position();
+        let place = by_place.and(place).or_else(|| offsets.nearest(logs[first].0, scan.at));
+        if let Some(place) = place.filter(|place| place.offset > beginning) {
+            // Verify the offset, because the file may have been truncated or rewritten.
+            first_log.seek(place.offset);
+            let is_there = matches!(first_log.read_next()?, LogEntry::Record { zxid, .. } if zxid == place.zxid);
+            first_log.seek(if is_there { place.offset } else { beginning });
+            if !is_there {
+                offsets.forget(place.file);
+            }
+        }
+        let files = std::iter::once(Ok(first_log)).chain(logs[first + 1..].iter().map(open));
         let mut index = first;
         let mut end = ScanEnd::Complete;
-        walk_log::<StorageError>(self.fs.as_ref(), logs[first..].iter().map(open), scan.at, |_, offset, step| {
+        walk_log::<StorageError>(self.fs.as_ref(), files, scan.at, |_, offset, step| {
             match step {
                 LogStep::Gap(..) => end = ScanEnd::Gap,
                 LogStep::Txn(zxid, _) if zxid > scan.at.next() && !self.has_ended_epoch(scan, zxid)? => end = ScanEnd::Gap,
                 LogStep::Txn(zxid, payload) if zxid >= scan.at && !visit(zxid, payload) => end = ScanEnd::Refused,
                 LogStep::Txn(zxid, _) => {
-                    *scan = Scan { at: scan.at.max(zxid), last: Some(Place { zxid, file: logs[index].0, offset }), is_broken: false };
+                    let place = Place { zxid, file: logs[index].0, offset };
+                    offsets.note(scan.last, place);
+                    *scan = Scan { at: scan.at.max(zxid), last: Some(place), is_broken: false };
                 }
                 // The corrupt part may have held the last txns of an epoch, a loss that the next zxid would not reveal.
                 LogStep::Corruption(_) => scan.is_broken = true,
@@ -221,7 +208,7 @@ impl LogScanner {
     }
 
     fn start(fs: &dyn FileSystem, path: &Path) -> Result<Option<LogStart>, StorageError> {
-        let mut log = LogReader::open(fs, path)?;
+        let mut log = LogReader::open_for_part(fs, path)?;
         let LogEntry::Record { zxid, payload, .. } = log.read_next()? else { return Ok(None) };
         Ok(Some(LogStart { after: zxid.previous(), time_ms: txn_time_ms(payload), bytes: used_bytes(path) }))
     }
@@ -244,9 +231,12 @@ pub(crate) fn used_bytes(path: &Path) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
     use super::*;
-    use crate::storage::tests::{write_log, write_snapshot};
-    use crate::storage::{Compression, RealFileSystem};
+    use crate::storage::tests::{payload, write_log, write_snapshot};
+    use crate::storage::watched::{Purpose, WatchedFileSystem};
+    use crate::storage::{Compression, RealFileSystem, log_header, log_name, put_record};
 
     const EPOCH: i64 = 1 << 32;
 
@@ -322,6 +312,72 @@ mod tests {
         let dir = files(&[0], &[(1, 2), (3, 4), (EPOCH + 1, EPOCH + 1)]);
         std::fs::write(dir.path().join("log.3"), []).expect("writable");
         assert_eq!(behind(dir.path(), 0), (vec![1, 2], ScanEnd::Gap));
+    }
+
+    /// Writes a log file with `extra_bytes` more in each txn, and a MiB of padding that is not sparse.
+    fn write_padded(dir: &Path, first: i64, last: i64, extra_bytes: usize) {
+        let mut bytes = log_header().to_vec();
+        (first..=last).for_each(|zxid| put_record(&mut bytes, &[&payload(zxid)[..], &vec![7; extra_bytes]].concat()));
+        bytes.extend_from_slice(&vec![0; 1 << 20]);
+        std::fs::write(dir.join(log_name(Zxid(first))), bytes).expect("writable");
+    }
+
+    /// Takes up to `most` txns after `after`, and asserts that they are consecutive.
+    fn poll(scanner: &mut LogScanner, after: i64, most: i64) -> (i64, ScanEnd) {
+        let mut expected = after..;
+        let mut take = |zxid: Zxid, _: &[u8]| {
+            assert_eq!(Some(zxid.0), expected.next());
+            zxid.0 <= after + most
+        };
+        let (last, end) = scanner.scan(Zxid(after), &mut take).expect("readable");
+        (last.0, end)
+    }
+
+    #[test]
+    fn a_poll_reads_neither_old_txns_nor_padding_however_many_readers_there_are() {
+        let dir = files(&[0], &[]);
+        write_padded(dir.path(), 1, 1_000, 1_000);
+        write_padded(dir.path(), 1_001, 2_000, 1_000);
+        let read = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&read);
+        let purpose = Purpose::Check { pace: Arc::new(move |bytes| _ = counted.fetch_add(bytes, Ordering::Relaxed)), growing: None };
+        let mut scanner = LogScanner::new(Arc::new(WatchedFileSystem(Arc::new(RealFileSystem), purpose)), dir.path(), dir.path());
+        assert_eq!(poll(&mut scanner, 1, 2_000), (2_000, ScanEnd::Complete));
+        for after in (10..=2_000).step_by(10) {
+            read.store(0, Ordering::Relaxed);
+            assert_eq!(poll(&mut scanner, after, 1).0, 2_000.min(after + 1));
+            assert!(read.load(Ordering::Relaxed) <= 64 << 10, "after {after}: {read:?}");
+        }
+    }
+
+    #[test]
+    fn known_offsets_do_not_outlive_truncation_replacement_or_purging() {
+        let dir = files(&[0], &[]);
+        write_padded(dir.path(), 1, 200, 1_000);
+        let mut scanner = scanner(dir.path());
+        assert_eq!(poll(&mut scanner, 1, 200), (200, ScanEnd::Complete));
+        write_padded(dir.path(), 1, 200, 777);
+        assert_eq!(poll(&mut scanner, 150, 200), (200, ScanEnd::Complete));
+        write_padded(dir.path(), 1, 100, 777);
+        write_padded(dir.path(), 180, 200, 0);
+        assert_eq!(poll(&mut scanner, 150, 200), (150, ScanEnd::Gap));
+        assert_eq!(poll(&mut scanner, 90, 200), (100, ScanEnd::Gap));
+        assert_eq!(poll(&mut scanner, 190, 200), (200, ScanEnd::Complete));
+        std::fs::remove_file(dir.path().join("log.1")).expect("removable");
+        assert_eq!(poll(&mut scanner, 90, 200), (90, ScanEnd::Gap));
+    }
+
+    #[test]
+    fn a_zeroed_record_header_is_a_gap_within_an_epoch_and_at_its_end() {
+        for next in [4, EPOCH + 1] {
+            let dir = files(&[0], &[]);
+            write_padded(dir.path(), 1, 3, 0);
+            write_padded(dir.path(), next, next, 0);
+            let mut bytes = std::fs::read(dir.path().join("log.1")).expect("readable");
+            bytes[16 + 63 * 2..][..12].fill(0);
+            std::fs::write(dir.path().join("log.1"), bytes).expect("writable");
+            assert_eq!(behind(dir.path(), 0), (vec![1, 2], ScanEnd::Gap));
+        }
     }
 
     #[test]
