@@ -40,13 +40,14 @@ impl DataTree {
     }
 }
 
-/// A count of descendants in steps, level by level.
+/// A count of descendants in steps. It adds up the child counts level by level, and so need not read the deepest level, which usually has
+/// most of the znodes.
 pub(crate) struct DescendantCount {
     path: String,
+    /// The level whose child counts are being added. The znode itself is level 0.
     level: u32,
     /// The first key of the next step, within a level.
     from: Option<Vec<u8>>,
-    goes_deeper: bool,
     count: u64,
 }
 
@@ -54,24 +55,28 @@ impl DescendantCount {
     /// Starts counting the descendants of `path`.
     #[must_use]
     pub(crate) fn new(path: &str) -> Self {
-        Self { path: path::canonical(path).to_owned(), level: 1, from: None, goes_deeper: false, count: 0 }
+        Self { path: path::canonical(path).to_owned(), level: 0, from: None, count: 0 }
     }
 
     /// Reads up to `most` znodes. Returns the number when it is complete.
     pub(crate) fn step(&mut self, tree: &FrozenTree, most: usize) -> Option<u64> {
-        let [first, to] = layout::level_range(&self.path, self.level);
-        let end = self.count + most as u64;
-        tree.scan_znodes(&self.from.take().unwrap_or(first), &to, &mut |path, record| {
-            self.count += 1;
-            self.goes_deeper |= record.child_count > 0;
-            self.from = (self.count >= end).then(|| key_behind(path));
-            self.from.is_none()
-        });
+        if self.level == 0 {
+            self.count = tree.znode(&self.path).map_or(0, |znode| znode.child_count.into());
+        } else {
+            let [first, to] = layout::level_range(&self.path, self.level);
+            let mut read = 0;
+            tree.scan_znodes(&self.from.take().unwrap_or(first), &to, &mut |path, record| {
+                read += 1;
+                self.count += u64::from(record.child_count);
+                self.from = (read >= most).then(|| key_behind(path));
+                self.from.is_none()
+            });
+        }
         if self.from.is_some() {
             return None;
         }
         self.level += 1;
-        (!std::mem::take(&mut self.goes_deeper)).then_some(self.count)
+        (!tree.has_level(&self.path, self.level + 1)).then_some(self.count)
     }
 }
 
@@ -153,6 +158,16 @@ impl FrozenTree {
         self.scan_znodes(&after.map_or(first, key_behind), &to, visit);
     }
 
+    /// Whether a znode has descendants that are `levels` below it.
+    fn has_level(&self, path: &str, levels: u32) -> bool {
+        let mut is_found = false;
+        self.level(path, levels, None, &mut |_, _| {
+            is_found = true;
+            false
+        });
+        is_found
+    }
+
     /// Visits the znodes that come after the path `after`, each with its path, level by level. The root's path is "".
     pub(crate) fn znodes(&self, after: Option<&str>, visit: VisitZnode<'_>) {
         let from = after.map_or_else(|| vec![ZNODE], key_behind);
@@ -172,7 +187,15 @@ impl FrozenTree {
     /// Number of descendants.
     #[must_use]
     pub(crate) fn descendant_count(&self, path: &str) -> u64 {
-        if path::canonical(path).is_empty() { self.head.znodes - 1 } else { self.descendants_size(path).0 as u64 }
+        if path::canonical(path).is_empty() {
+            return self.head.znodes - 1;
+        }
+        let mut count = DescendantCount::new(path);
+        loop {
+            if let Some(count) = count.step(self, usize::MAX) {
+                return count;
+            }
+        }
     }
 
     /// Number of descendants, and the bytes of their data.
@@ -238,5 +261,31 @@ impl FrozenTree {
             None if promised != (sums.znodes, names_bytes) => Err("the numbers of children do not match the znodes".to_owned()),
             None => Ok(sums),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use paddock_engine::Model;
+
+    use super::*;
+    use crate::ids::Zxid;
+    use crate::tree::disk::{DiskOptions, Loader};
+    use crate::tree::stat::StatFields;
+
+    #[test]
+    fn a_count_of_descendants_reads_only_the_levels_with_parents() {
+        let engine = Arc::new(Model::default());
+        let mut loader = Loader::new(engine.clone());
+        loader.predefined();
+        let parents = ["/a", "/a-", "/a-/x", "/a-/x/y", "/a-/x/y/z", "/a/0", "/a/1", "/a/2"].map(str::to_owned);
+        for path in parents.into_iter().chain((0..1000).map(|number| format!("/a/{}/{number}", number % 2))) {
+            loader.znode(&path, None, AclId::OPEN, StatFields::created(1, 1, 0)).expect("a path");
+        }
+        loader.finish(Zxid(1), false).expect("a tree");
+        let tree = DataTree::open(engine, DiskOptions::default()).expect("a store").0.freeze().expect("it is on disk");
+        let mut count = DescendantCount::new("/a");
+        assert_eq!([(); 3].map(|()| count.step(&tree, 2)), [None, None, Some(1003)]);
+        assert_eq!(["/a-", "/a/1", "/a/2", "/missing"].map(|path| tree.descendant_count(path)), [3, 500, 0, 0]);
     }
 }
