@@ -4,10 +4,12 @@
 //! through a [`MemoryTree`]. Code for both stores uses [`DataTree::get`] and [`Znode`](super::znode::Znode).
 
 use std::ops::Deref;
+use std::sync::Arc;
 
 use super::data_tree::DataTree;
 use super::scan::STEP_UNITS;
 use super::store::{NodeId, ROOT};
+use super::subtree_cursor::{SubtreeCursor, TreeIdentity};
 
 /// A tree that has no disk store.
 #[derive(Clone, Copy)]
@@ -55,23 +57,41 @@ impl<'a> MemoryTree<'a> {
         if id == ROOT { self.0.descendants_of_root() } else { self.0.descendants(id).len() }
     }
 
-    /// Visits the znodes from slot `from` on, each with its parent; `visit` returns the units of its work. Returns the slot for the next
+    /// Begins a walk over the children of a znode, or over all its descendants.
+    pub(crate) fn open_cursor(self, root: NodeId, is_recursive: bool) -> Arc<SubtreeCursor> {
+        self.0.store.open_cursor(root, is_recursive)
+    }
+
+    /// Takes one step of a walk. `visit` returns the units of its work, or `None` to end the walk. Returns whether more steps are needed.
+    pub(crate) fn walk(self, cursor: &SubtreeCursor, visit: &mut dyn FnMut(NodeId) -> Option<usize>) -> bool {
+        let mut units = 0;
+        while units < STEP_UNITS {
+            let Some(work) = self.0.store.advance(cursor).and_then(&mut *visit) else { return false };
+            units += 1 + work;
+        }
+        true
+    }
+
+    /// Visits the znodes from slot `from` on, except for the root; `visit` returns the units of its work. Returns the slot for the next
     /// step, or `None` at the end.
-    pub(crate) fn scan(self, from: u32, visit: &mut dyn FnMut(NodeId, NodeId) -> usize) -> Option<u32> {
+    pub(crate) fn scan(self, from: u32, visit: &mut dyn FnMut(NodeId) -> usize) -> Option<u32> {
         let store = &self.0.store;
         let mut units = 0;
         for id in (from..store.slot_count()).map(NodeId) {
             if units >= STEP_UNITS {
                 return Some(id.0);
             }
-            let parent = store.contains(id).then(|| store.parent(id)).flatten();
-            units += 1 + parent.map_or(0, |parent| visit(id, parent));
+            units += 1 + if id != ROOT && store.contains(id) { visit(id) } else { 0 };
         }
         None
     }
 }
 
 impl DataTree {
+    pub(crate) fn identity(&self) -> TreeIdentity {
+        self.store.cursors.identity.clone()
+    }
+
     /// The tree, if all its znodes are in memory.
     #[must_use]
     #[inline]

@@ -28,5 +28,6 @@ pub(crate) mod snapshot_acl_ids;
 pub mod snapshot_walk;
 pub mod stat;
 pub(crate) mod store;
+pub(crate) mod subtree_cursor;
 pub mod watch;
 pub(crate) mod znode;

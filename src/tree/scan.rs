@@ -1,4 +1,4 @@
-//! Scan of all znodes in short steps, between which the tree may change: for searches and long lists that must not hold up writes.
+//! Scan of all znodes in short steps, between which the tree may change: for searches that must not hold up writes.
 //!
 //! It follows the slots of the store, so a znode that exists all the time is seen exactly once, unless the whole tree is replaced.
 

@@ -16,6 +16,7 @@ use super::path_table::PathTable;
 use super::size_classes::{ClassSet, SizeClasses};
 use super::slab::{NONE, Slab};
 use super::stat::{OwnerRules, StatFields};
+use super::subtree_cursor::OpenCursors;
 use crate::proto::records::data::Stat;
 
 /// The id of a znode in the store. Reused after the znode is deleted.
@@ -95,6 +96,7 @@ pub(crate) struct Store {
     most_children: u32,
     /// The most KiB of long names that the children of any znode have had.
     most_long_names_kib: u32,
+    pub(super) cursors: OpenCursors,
 }
 
 impl Store {
@@ -111,6 +113,7 @@ impl Store {
             prefix_bytes: 0,
             most_children: 0,
             most_long_names_kib: 0,
+            cursors: OpenCursors::default(),
         };
         let root = store.nodes.insert(StoredZnode {
             parent: NONE,
@@ -279,6 +282,7 @@ impl Store {
     /// Removes a znode that has no children, and returns the ACL it used.
     pub(crate) fn remove(&mut self, id: NodeId) -> AclId {
         assert!(id != ROOT && self.child_count(id) == 0, "only a childless znode other than the root is removed");
+        self.release_cursors(id);
         let path_len = self.path_len(id);
         let node = self.nodes.remove(id.0);
         self.payloads.freed(node.payload.len());
@@ -524,6 +528,12 @@ impl Store {
             next = self.node(current).next;
             Some(current)
         })
+    }
+
+    /// The next older child of the same parent.
+    pub(super) fn next_sibling(&self, id: NodeId) -> Option<NodeId> {
+        let next = self.node(id).next;
+        (next != NONE).then_some(NodeId(next))
     }
 
     /// Whether a slot holds a znode.

@@ -48,7 +48,9 @@ impl Response {
     /// A line of JSON.
     #[must_use]
     pub fn json(status: u16, value: &serde_json::Value) -> Self {
-        Self::new(status, "application/json", format!("{value}\n"))
+        let mut body = serde_json::to_vec(value).expect("all keys are strings");
+        body.push(b'\n');
+        Self::new(status, "application/json", body)
     }
 
     /// Status 405. `allow` lists the methods, as in `GET, HEAD`.

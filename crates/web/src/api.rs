@@ -122,7 +122,7 @@ impl Call<'_> {
             Route::Delete => self.delete().await,
             Route::GetAcl => self.acl().await,
             Route::PutAcl => self.put_acl(body).await,
-            Route::Multi => self.multi(body).await,
+            Route::Multi => return self.multi(body).await,
             Route::Details => self.details().await,
         }?;
         Ok(json::response(status, value, self.session.zxid))

@@ -6,6 +6,7 @@ use paddock_console::notation::{acl_entry, parse_perms};
 use paddock_http::Response;
 use paddock_proto::ids::Zxid;
 use paddock_proto::records::data::{Acl, Id, Stat};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::Error;
@@ -25,20 +26,64 @@ pub(crate) fn response(status: u16, mut body: Value, zxid: Zxid) -> Response {
     Response::json(status, &body).with_header("X-Zxid", hex(zxid.0))
 }
 
+/// A path, with the znode's stat if it is known. The fields are in alphabetical order, like the keys of a [`Value`].
+#[derive(Serialize)]
+pub(crate) struct ZnodeJson {
+    path: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stat: Option<StatJson>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct StatJson {
+    aversion: i32,
+    ctime: i64,
+    cversion: i32,
+    czxid: String,
+    data_length: i32,
+    ephemeral_owner: String,
+    mtime: i64,
+    mzxid: String,
+    num_children: i32,
+    pzxid: String,
+    version: i32,
+}
+
+impl ZnodeJson {
+    pub(crate) fn new(path: &str, stat: Option<&Stat>) -> Self {
+        let stat = stat.map(|stat| StatJson {
+            aversion: stat.aversion,
+            ctime: stat.ctime,
+            cversion: stat.cversion,
+            czxid: hex(stat.czxid),
+            data_length: stat.data_length,
+            ephemeral_owner: hex(stat.ephemeral_owner),
+            mtime: stat.mtime,
+            mzxid: hex(stat.mzxid),
+            num_children: stat.num_children,
+            pzxid: hex(stat.pzxid),
+            version: stat.version,
+        });
+        Self { path: path.to_owned(), stat }
+    }
+}
+
 pub(crate) fn znode(path: &str, stat: &Stat) -> Value {
-    json!({"path": path, "stat": {
-        "czxid": hex(stat.czxid),
-        "mzxid": hex(stat.mzxid),
-        "pzxid": hex(stat.pzxid),
-        "ctime": stat.ctime,
-        "mtime": stat.mtime,
-        "version": stat.version,
-        "cversion": stat.cversion,
-        "aversion": stat.aversion,
-        "ephemeralOwner": hex(stat.ephemeral_owner),
-        "dataLength": stat.data_length,
-        "numChildren": stat.num_children,
-    }})
+    json!(ZnodeJson::new(path, Some(stat)))
+}
+
+/// Builds the response to a multi. Building a [`Value`] for each result would cost more than the writes.
+pub(crate) fn multi_response(results: &[ZnodeJson], zxid: Zxid) -> Response {
+    #[derive(Serialize)]
+    struct MultiJson<'a> {
+        results: &'a [ZnodeJson],
+        zxid: &'a str,
+    }
+    let zxid = hex(zxid.0);
+    let mut body = serde_json::to_vec(&MultiJson { results, zxid: &zxid }).expect("all keys are strings");
+    body.push(b'\n');
+    Response::new(200, "application/json", body).with_header("X-Zxid", zxid)
 }
 
 pub(crate) fn acl(entries: &[Acl<'_>]) -> Value {

@@ -26,7 +26,7 @@ pub use api::Api;
 pub use document::document;
 pub use error::Error;
 pub use history::{History, Reading, SAMPLE_INTERVAL, Total};
-pub use selection::{PagePosition, Selection};
+pub use selection::{NameOrder, PagePosition, Selection};
 
 /// The result of work that another thread may do.
 pub type Pending<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;

@@ -2,14 +2,15 @@
 
 use jute::{Decode, Encode, Reader};
 use paddock_client::multi::Multi;
-use paddock_proto::create_mode;
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::op_code::OpCode;
 use paddock_proto::records::client::{Create2Response, CreateRequest, DeleteRequest, MultiHeader, SetDataRequest};
 use paddock_proto::records::data::Stat;
+use paddock_proto::{create_mode, open_acl};
 use serde_json::{Value, json};
 
 use crate::error::quoted;
+use crate::json::ZnodeJson;
 use crate::parameters::Parameters;
 use crate::session::Session;
 use crate::{Error, json};
@@ -54,7 +55,7 @@ impl Operation {
     pub(crate) fn create(path: &str, data: Option<&[u8]>, parameters: &Parameters) -> Result<Self, Error> {
         let is_sequential = parameters.flag("sequential")?;
         let ttl_ms = parameters.number("ttl", 1..=TTL_MS_MAX)?;
-        check_path(&format!("{path}{}", if is_sequential { "0" } else { "" }))?;
+        check_path(&[path, if is_sequential { "0" } else { "" }].concat())?;
         let (op, flags) = match (parameters.flag("container")?, is_sequential, ttl_ms) {
             (false, false, None) => (OpCode::CREATE2, create_mode::PERSISTENT),
             (false, true, None) => (OpCode::CREATE2, create_mode::PERSISTENT_SEQUENTIAL),
@@ -63,7 +64,7 @@ impl Operation {
             (false, true, Some(_)) => (OpCode::CREATE_TTL, create_mode::PERSISTENT_SEQUENTIAL_WITH_TTL),
             (true, ..) => return Err(Error::bad_request("a container cannot be sequential or have a ttl")),
         };
-        let acl = json::parse_acl(parameters.0.get("acl").unwrap_or(&json!(["world:anyone:cdrwa"])))?;
+        let acl = parameters.0.get("acl").map_or_else(|| Ok(vec![open_acl::entry()]), json::parse_acl)?;
         let mut body = CreateRequest { path: Some(path.into()), data: data.map(Into::into), acl: Some(acl), flags }.to_vec();
         if let Some(ttl_ms) = ttl_ms {
             ttl_ms.encode(&mut body);
@@ -121,18 +122,18 @@ impl Operation {
 
     pub(crate) async fn execute(&self, session: &mut Session) -> Result<Value, Error> {
         let reply = session.call(self.op, &self.path, &self.body).await?;
-        self.result(self.op, &mut Reader::new(&reply))
+        Ok(json!(self.result(self.op, &mut Reader::new(&reply))?))
     }
 
-    fn result(&self, op: OpCode, reader: &mut Reader<'_>) -> Result<Value, Error> {
+    fn result(&self, op: OpCode, reader: &mut Reader<'_>) -> Result<ZnodeJson, Error> {
         Ok(match op {
-            OpCode::CREATE => json!({"path": Option::<std::borrow::Cow<'_, str>>::decode(reader)?.as_deref()}),
+            OpCode::CREATE => ZnodeJson::new(&reader.read_ustring()?.unwrap_or_default(), None),
             _ if op.is_create() => {
                 let created = Create2Response::decode(reader)?;
-                json::znode(&created.path.unwrap_or_default(), &created.stat)
+                ZnodeJson::new(&created.path.unwrap_or_default(), Some(&created.stat))
             }
-            OpCode::SET_DATA => json::znode(&self.path, &Stat::decode(reader)?),
-            OpCode::DELETE | OpCode::CHECK => json!({"path": self.path}),
+            OpCode::SET_DATA => ZnodeJson::new(&self.path, Some(&Stat::decode(reader)?)),
+            OpCode::DELETE | OpCode::CHECK => ZnodeJson::new(&self.path, None),
             _ => {
                 let message = format!("the server's reply has a result of the unexpected type {op}");
                 return Err(Error::new(500, ErrorCode::MARSHALLING_ERROR.name(), &message));
@@ -147,7 +148,7 @@ fn at(index: usize, mut error: Error) -> Error {
 }
 
 /// Executes all operations or none.
-pub(crate) async fn multi(session: &mut Session, operations: &[Operation]) -> Result<Vec<Value>, Error> {
+pub(crate) async fn multi(session: &mut Session, operations: &[Operation]) -> Result<Vec<ZnodeJson>, Error> {
     let expected = Vec::from_iter(operations.iter().map(|operation| (operation.path.as_str(), operation.czxid)));
     check_czxids(session, &expected).await.map_err(|(index, error)| at(index, error))?;
     let mut body = Vec::new();

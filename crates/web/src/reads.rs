@@ -98,7 +98,7 @@ impl Call<'_> {
         }
         // The raw format has no way to indicate that the list is incomplete.
         if page.has_more() && limit.is_none() {
-            return Err(Error::bad_request(&format!("{} names do not fit into one response; page with limit and after", page.count)));
+            return Err(Error::bad_request("the names do not fit into one response; page with limit and after"));
         }
         Ok(self.raw("text/plain; charset=utf-8", page.rows().flat_map(|(name, _)| [name, "\n"]).collect::<String>().into()))
     }

@@ -9,6 +9,25 @@ const SEQUENCE_DIGITS: usize = 10;
 /// Names are ordered by their sequence number if that counts, and then alphabetically.
 type SortKey = (Option<u64>, String);
 
+/// The order of a list of names.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum NameOrder {
+    /// By their bytes.
+    #[default]
+    Alphabetical,
+    /// Sequential names come last, in the order of their numbers, which is the order of a lock's queue.
+    BySequence,
+}
+
+impl NameOrder {
+    /// The key by which a name is sorted.
+    #[must_use]
+    #[inline]
+    pub fn key(self, name: &str) -> (Option<u64>, &str) {
+        (if self == Self::BySequence { sequence_number(name) } else { None }, name)
+    }
+}
+
 /// Where a page lies in the list. The name need not exist.
 #[derive(Clone, Copy, Debug)]
 pub enum PagePosition<'a> {
@@ -24,7 +43,7 @@ pub enum PagePosition<'a> {
 #[derive(Debug, Default)]
 pub struct Selection {
     contains: String,
-    orders_by_sequence: bool,
+    order: NameOrder,
     /// The page begins with this key. If it `is_backward`, it ends before this key.
     anchor: SortKey,
     is_backward: bool,
@@ -35,7 +54,7 @@ pub struct Selection {
     /// Each name with its number of children; `None` if the caller may not read the znode.
     names: BTreeMap<SortKey, Option<u32>>,
     /// Number of all names offered.
-    pub(crate) count: u64,
+    count: u64,
     /// Number of the offered names that sort before `anchor`.
     earlier: u64,
 }
@@ -58,7 +77,7 @@ impl Selection {
         Self { contains: contains.to_owned(), anchor: (None, successor(after)), limit, ..Self::default() }
     }
 
-    /// An empty page for the web page. Sequential names come last, in the order of their numbers, which is the order of a lock's queue.
+    /// An empty page for the web page, in the order [`NameOrder::BySequence`].
     #[must_use]
     pub fn for_page(contains: &str, position: PagePosition<'_>, limit: usize) -> Self {
         let anchor = match position {
@@ -66,29 +85,70 @@ impl Selection {
             PagePosition::At(name) | PagePosition::Before(name) => (sequence_number(name), name.to_owned()),
         };
         let is_backward = matches!(position, PagePosition::Before(_));
-        Self { contains: contains.to_owned(), orders_by_sequence: true, anchor, is_backward, limit, ..Self::default() }
+        Self { contains: contains.to_owned(), order: NameOrder::BySequence, anchor, is_backward, limit, ..Self::default() }
     }
 
     /// Whether a name contains the text that is searched for.
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
-        name.contains(&self.contains)
+        self.is_unfiltered() || name.contains(&self.contains)
+    }
+
+    /// The order of the names.
+    #[must_use]
+    pub fn order(&self) -> NameOrder {
+        self.order
+    }
+
+    /// The name after which an alphabetical page begins.
+    #[must_use]
+    pub fn after(&self) -> &str {
+        self.anchor.1.strip_suffix('\0').unwrap_or_default()
+    }
+
+    /// Whether the page ends at its position, instead of beginning there.
+    #[must_use]
+    pub fn is_backward(&self) -> bool {
+        self.is_backward
+    }
+
+    /// Whether a name sorts before the page's position.
+    #[must_use]
+    #[inline]
+    pub fn is_earlier(&self, name: &str) -> bool {
+        self.order.key(name) < (self.anchor.0, self.anchor.1.as_str())
+    }
+
+    /// Whether the page is full of names that are nearer to its position. A reader of a sorted list can stop at such a name.
+    #[must_use]
+    #[inline]
+    pub fn is_too_far(&self, name: &str) -> bool {
+        let order = self.cutoff.as_ref().map(|(number, cutoff)| self.order.key(name).cmp(&(*number, cutoff.as_str())));
+        order.is_some_and(|order| if self.is_backward { order.is_le() } else { order.is_ge() })
+    }
+
+    /// Sets the number of matching names before the page's position and from it on, if not all of them were offered.
+    pub fn set_counts(&mut self, earlier: usize, later: usize) {
+        self.earlier = earlier as u64;
+        self.count = (earlier + later) as u64;
+    }
+
+    /// Whether every name matches.
+    #[must_use]
+    pub fn is_unfiltered(&self) -> bool {
+        self.contains.is_empty()
     }
 
     /// Counts a name, and keeps it if it belongs on the page. Only then is `child_count` called, which
     /// returns `None` for a znode that the caller may not read.
     pub fn offer(&mut self, name: &str, child_count: impl FnOnce() -> Option<u32>) {
-        let number = if self.orders_by_sequence { sequence_number(name) } else { None };
-        let compare = |key: &SortKey| (number, name).cmp(&(key.0, key.1.as_str()));
-        let is_earlier = compare(&self.anchor).is_lt();
-        let is_too_far =
-            self.cutoff.as_ref().map(compare).is_some_and(|order| if self.is_backward { order.is_le() } else { order.is_ge() });
+        let is_earlier = self.is_earlier(name);
         self.count += 1;
         self.earlier += u64::from(is_earlier);
-        if is_earlier != self.is_backward || is_too_far {
+        if is_earlier != self.is_backward || self.is_too_far(name) {
             return;
         }
-        if self.names.insert((number, name.to_owned()), child_count()).is_none() {
+        if self.names.insert((self.order.key(name).0, name.to_owned()), child_count()).is_none() {
             self.bytes += name.len();
         }
         while self.names.len() > self.limit || (self.bytes > BYTES_MAX && self.names.len() > 1) {

@@ -1,6 +1,7 @@
 //! Requests that change znodes: PUT, POST and DELETE.
 
 use jute::{Decode, Encode, Reader};
+use paddock_http::Response;
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::op_code::OpCode;
 use paddock_proto::records::client::SetAclRequest;
@@ -156,9 +157,9 @@ impl Call<'_> {
         Ok((200, json::znode(self.path, &Stat::decode(&mut Reader::new(&reply))?)))
     }
 
-    pub(crate) async fn multi(&mut self, body: &[u8]) -> Written {
+    pub(crate) async fn multi(&mut self, body: &[u8]) -> Result<Response, Error> {
         self.parameters.only(&[])?;
         let results = operation::multi(self.session, &Operation::parse_list(body)?).await?;
-        Ok((200, Value::from_iter([("results", results)])))
+        Ok(json::multi_response(&results, self.session.zxid))
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use paddock_http::blocking;
 use paddock_web::{Caller, Error, Pending, Selection};
 
-use super::{Services, search};
+use super::{Services, children};
 use crate::tree::acl::{AclList, Identity, perms};
 use crate::tree::data_tree::DataTree;
 use crate::tree::store::NodeId;
@@ -68,7 +68,7 @@ impl Caller for HttpCaller {
     }
 
     fn children(&self, path: &str, selection: Selection) -> Pending<Selection> {
-        let children = search::children(self.clone(), path.to_owned(), selection);
+        let children = children::page(self.clone(), path.to_owned(), selection);
         Box::pin(async { Ok(children.await?.0) })
     }
 

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use paddock_web::Selection;
 use parking_lot::RwLockReadGuard;
 
-use crate::proto::error_code::ErrorCode;
 use crate::tree::acl::AclList;
 use crate::tree::data_tree::DataTree;
 use crate::tree::disk::{FrozenTree, ZnodeRecord};
@@ -16,7 +15,7 @@ use crate::tree::stat::OwnerRules;
 
 /// Reads the disk store in batches with one caller's permissions. Methods take a cursor, `after`, which is `None` at the start and the end.
 pub(super) struct DiskSearch<'a> {
-    tree: FrozenTree,
+    pub(super) tree: FrozenTree,
     rules: OwnerRules,
     allows_reading: &'a dyn Fn(&AclList) -> bool,
     /// Caches `allows_reading` by ACL id.
@@ -37,12 +36,12 @@ impl<'a> DiskSearch<'a> {
         }
     }
 
-    fn may_read(&self, znode: &ZnodeRecord<'_>) -> bool {
+    pub(super) fn may_read(&self, znode: &ZnodeRecord<'_>) -> bool {
         *self.readable.borrow_mut().entry(znode.acl.0).or_insert_with(|| (self.allows_reading)(&self.tree.acl(znode.acl)))
     }
 
     /// The znode's number of children; `None` if the caller may not read its stat.
-    fn child_count(&self, znode: &ZnodeRecord<'_>) -> Option<u32> {
+    pub(super) fn child_count(&self, znode: &ZnodeRecord<'_>) -> Option<u32> {
         self.may_read(znode).then_some(znode.child_count)
     }
 
@@ -56,22 +55,6 @@ impl<'a> DiskSearch<'a> {
             path.clone_into(&mut discovered);
         }
         may
-    }
-
-    /// Passes the next batch of children of `path` to `selection`, which picks the rows to show. Returns the total child count.
-    pub(super) fn children(&self, path: &str, after: &mut Option<String>, selection: &mut Selection) -> Result<u32, ErrorCode> {
-        let listed = self.tree.znode(path).ok_or(ErrorCode::NO_NODE)?;
-        let mut units = 0;
-        if !self.may_read(&listed) {
-            return Err(ErrorCode::NO_AUTH);
-        }
-        self.tree.children(path, after.take().as_deref(), &mut |name, child| {
-            if selection.matches(name) {
-                selection.offer(name, || self.child_count(child));
-            }
-            has_step_budget(&mut units, name, after)
-        });
-        Ok(listed.child_count)
     }
 
     /// Scans the next batch of znodes, and adds those to `selection` whose name matches or whose ephemeral owner is `owner`.
@@ -132,11 +115,5 @@ mod tests {
         };
         let found = in_two_steps(&|after, selection| search.find(None, after, selection));
         assert_eq!(found, json!({"rows": [["/a/n0", 0]], "count": STEP_UNITS + 2, "offset": 0}), "with /zookeeper/config");
-        let listed = in_two_steps(&|after, selection| assert_eq!(search.children("/a", after, selection), Ok(STEP_UNITS as u32 + 1)));
-        assert_eq!(listed["count"], STEP_UNITS + 1);
-        let mut page = Selection::new("a", "", 9);
-        let totals = ["/", "/ab", "/x"].map(|path| search.children(path, &mut None, &mut page));
-        assert_eq!(totals, [Ok(3), Err(ErrorCode::NO_AUTH), Err(ErrorCode::NO_NODE)]);
-        assert_eq!(page.to_json()["rows"], json!([["a", STEP_UNITS + 1], ["ab", null]]));
     }
 }

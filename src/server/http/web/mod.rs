@@ -2,11 +2,13 @@
 
 mod access;
 mod caller;
+mod children;
 mod disk_search;
 mod lists;
 mod roles;
 mod search;
 mod sizes;
+mod sorted_children;
 mod status;
 pub(super) mod top;
 mod tree_reader;
@@ -103,7 +105,7 @@ fn position(request: &Request) -> PagePosition<'_> {
 }
 
 async fn children(caller: HttpCaller, path: String, selection: Selection) -> Result<Value, Error> {
-    let (selection, total) = search::children(caller, path, selection).await?;
+    let (selection, total) = children::page(caller, path, selection).await?;
     let mut page = selection.to_json();
     page["total"] = total.into();
     Ok(page)

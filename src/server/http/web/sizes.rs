@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use paddock_web::Error;
@@ -14,6 +15,8 @@ use crate::admin::documents::top::{SizeRow, SizeTable};
 use crate::admin::load::TEXT_BYTES_MAX;
 use crate::admin::top::Query;
 use crate::tree::disk::FrozenTree;
+use crate::tree::memory_tree::MemoryTree;
+use crate::tree::subtree_cursor::SubtreeCursor;
 
 /// When this many subtrees are tracked, the smaller half is dropped to bound memory.
 const SUBTREES_MAX: usize = 8192;
@@ -33,6 +36,7 @@ struct SizeCount {
     total: Size,
     /// Whether the count of a subtree was dropped to save memory while that count may have been incomplete.
     has_dropped_trees: bool,
+    cursor: Option<Arc<SubtreeCursor>>,
     /// The disk store's cursor: the completed tree levels, the last path in the current level, and whether a deeper level exists.
     levels: u32,
     after: Option<String>,
@@ -42,8 +46,8 @@ struct SizeCount {
 
 impl SizeCount {
     fn new(query: Query) -> Self {
-        let (subtrees, total) = Default::default();
-        Self { query, subtrees, total, has_dropped_trees: false, levels: 0, after: None, goes_deeper: false, is_complete: false }
+        let (subtrees, total, cursor, after) = Default::default();
+        Self { query, subtrees, total, has_dropped_trees: false, cursor, levels: 0, after, goes_deeper: false, is_complete: false }
     }
 
     fn add(&mut self, path: &str, data_bytes: usize, has_children: bool) {
@@ -78,19 +82,26 @@ impl SizeCount {
         self.after.is_some() || std::mem::take(&mut self.goes_deeper)
     }
 
-    /// Counts one batch of znodes, starting at the cursor `from`. Returns the cursor for the next batch, or `None` at the end.
-    fn step(&mut self, reader: &TreeReader, from: u32) -> Option<u32> {
-        if let Some(tree) = &reader.frozen {
-            return self.step_on_disk(tree).then_some(0);
+    /// Counts the next znodes of the memory store. False at the end.
+    fn step_in_memory(&mut self, tree: MemoryTree<'_>) -> bool {
+        let cursor = self.cursor.take().or_else(|| Some(tree.open_cursor(tree.find(&self.query.path)?, true)));
+        self.cursor = cursor.filter(|cursor| {
+            tree.walk(cursor, &mut |id| {
+                let path = tree.path(id);
+                self.add(&path, tree.data(id).map_or(0, <[u8]>::len), tree.child_count(id) > 0);
+                // Return the cost of this visit, estimated as the maximum number of ancestors that a path of this length can have.
+                Some(path.len() / 2)
+            })
+        });
+        self.cursor.is_some()
+    }
+
+    /// Counts one batch of znodes. False at the end.
+    fn step(&mut self, reader: &TreeReader) -> bool {
+        match &reader.frozen {
+            Some(tree) => self.step_on_disk(tree),
+            None => reader.caller.services.node.shared.tree.read().in_memory().is_some_and(|tree| self.step_in_memory(tree)),
         }
-        let locked = reader.caller.services.node.shared.tree.read();
-        let tree = locked.in_memory()?;
-        tree.scan(from, &mut |id, _| {
-            let path = tree.path(id);
-            self.add(&path, tree.data(id).map_or(0, <[u8]>::len), tree.child_count(id) > 0);
-            // Return the cost of this visit, estimated as the maximum number of ancestors that a path of this length can have.
-            path.len() / 2
-        })
     }
 
     fn table(&self, visible: &dyn Fn(&str) -> &str) -> SizeTable {
@@ -121,11 +132,10 @@ pub(super) async fn largest(caller: &HttpCaller, query: &Query, time: Duration) 
     let mut count = SizeCount::new(query.clone());
     let deadline = Instant::now() + time;
     let mut reader = None;
-    let step = move |result: &mut SizeTable, from| {
+    let step = move |result: &mut SizeTable, _| {
         let reader = reader.get_or_insert_with(|| TreeReader::new(&caller));
-        let next = count.step(reader, from);
-        count.is_complete = next.is_none();
-        let next = next.filter(|_| Instant::now() < deadline);
+        count.is_complete = !count.step(reader);
+        let next = (!count.is_complete && Instant::now() < deadline).then_some(0);
         if next.is_none() {
             *result = count.table(&|path| reader.visible(path));
         }
@@ -136,8 +146,6 @@ pub(super) async fn largest(caller: &HttpCaller, query: &Query, time: Duration) 
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use paddock_engine::Model;
     use serde_json::json;
 
