@@ -364,8 +364,7 @@ impl<'a> ReadContext<'a> {
     fn get_ephemerals(&self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Failure> {
         let prefix = records::GetEphemeralsRequest::decode(reader)?.prefix_path.unwrap_or_default();
         let all = matches!(prefix.trim(), "" | "/");
-        let mut found: Vec<String> = self.tree.ephemeral_paths(self.session).filter(|path| all || path.starts_with(&*prefix)).collect();
-        found.sort_unstable();
+        let found: Vec<String> = self.tree.ephemeral_paths(self.session).filter(|path| all || path.starts_with(&*prefix)).collect();
         (found.len() as i32).encode(out);
         for path in found {
             writer::write_ustring(out, Some(&path));
