@@ -11,6 +11,7 @@ from testkit import servers, stage, wait_for, zk
 
 SECONDS = 60
 MANY = 20_000
+IN_FLIGHT_MAX = 800
 SESSION_MS = 600_000
 PASSWORD_HASH = "x1nq8J5GOJVPY6zgzhtTtA9izLc="  # of admin:admin
 ADMIN = ("--auth", "digest:admin:admin")
@@ -227,7 +228,8 @@ def test_an_interrupted_import_resumes(kind, tmp_path):
     why = importing.communicate(timeout=SECONDS)[1]
     if importing.returncode:
         assert "run the same command again to resume" in why, f"it says where: {why}"
-    there = len(target.client.children("/many"))
+    # On a slow disk, the import ends without its last replies. Those creates must not pass for progress of the next import.
+    there = len(target.client.children("/many")) + IN_FLIGHT_MAX
     importing = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
     wait_for(lambda: importing.poll() is not None or len(target.client.children("/many")) > there, "more znodes", SECONDS)
     # A Java server that starts accepts connections and leaves them without an answer, for which a client waits 30 s.

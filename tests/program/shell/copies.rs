@@ -81,6 +81,18 @@ fn counters_that_cannot_be_restored_are_named_and_cause_status_3() {
 }
 
 #[test]
+fn the_counters_of_several_parents_are_raised_in_one_round_trip() {
+    let server = start();
+    let znodes = r#"[{"path": "/"}, {"path": "/a"}, {"path": "/b", "acl": ["world:anyone:r"]}, {"path": "/c"}]"#;
+    fs::write(server.path("app.json"), format!(r#"{{"znodes": {znodes}, "counters": {{"/a": 1, "/b": 2, "/c": 3}}}}"#)).expect("writable");
+    let import = |address: &str| shell(&server, address, "import /app app.json");
+    let is_not_raised_yet = |_: &_| assert!(cli(&server, 0, &["stat", "/app/a"]).contains("cversion = 0"));
+    let (code, said) = outcome(run_with_pause(&server, "/app/c/paddock-restore-filler", import, is_not_raised_yet));
+    assert!(code == Some(3) && said.contains("counter of /app/b "), "{code:?} {said}");
+    assert_eq!(["/app/a", "/app/c"].map(|parent| next_number(&server, parent)), [1, 3]);
+}
+
+#[test]
 fn deletions_during_the_read_are_counted_and_fail_only_with_the_root() {
     let server = start();
     for (deletion, status) in [("deleteall /app/a\ndelete /app/b", 0), ("deleteall /app", 3), ("deleteall /app\ncreate /app", 3)] {

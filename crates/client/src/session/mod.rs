@@ -54,8 +54,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const ASSUMED_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// Matches every version of a znode.
 pub const ANY_VERSION: i32 = -1;
-/// Requests that `pipeline` writes at a time; up to twice as many are in flight.
-const BATCH: u64 = 200;
+/// Requests that `pipeline` writes at a time; up to twice as many are in flight. That stays below the default
+/// `globalOutstandingLimit` of 1,000, at which ZooKeeper throttles all its clients.
+const BATCH: u64 = 400;
 
 /// Prepends the chroot to `path`.
 pub(crate) fn with_chroot<'a>(chroot: &'a str, path: &'a str) -> Cow<'a, str> {

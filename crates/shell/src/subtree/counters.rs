@@ -3,7 +3,7 @@
 //! A server counts the children that were ever created under a znode, including deleted and ephemeral ones, which a copy lacks. Without
 //! the counter, the copy would issue numbers again, and a queue's next entry would fail on an existing name or sort before the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use jute::{Decode, Reader};
 use paddock_client::session::{Session, SessionError};
@@ -13,7 +13,7 @@ use paddock_proto::records::client::ExistsResponse;
 use super::read_op::ReadOp;
 use super::record::parent;
 use super::restore::plan::{counter_of, sequence_number};
-use super::restore::write::fill;
+use super::restore::write::{fillers, send_each};
 use super::walk::full_path;
 
 /// The maximum number of extra creates per command. It is low because a name that only looks sequential can have any number.
@@ -56,6 +56,16 @@ impl UnimpliedCounters {
     #[must_use]
     pub fn finish(self) -> BTreeMap<String, u32> {
         self.0.into_iter().map(|(path, open)| (path, open.counter)).collect()
+    }
+}
+
+/// Why a counter stays too low if the server answers with `code`.
+fn refusal(code: ErrorCode) -> Option<String> {
+    match code {
+        // The parent was deleted meanwhile, as happens to an empty container.
+        ErrorCode::NO_NODE => None,
+        ErrorCode::NO_AUTH => Some("this session needs the permissions to read, create and delete there".to_owned()),
+        code => Some(code.to_string()),
     }
 }
 
@@ -107,37 +117,50 @@ impl<'a> CounterRaiser<'a> {
 
     /// Removes each parent from `needed` once its counter is right, or the cause is in `failures`.
     fn raise_each(&mut self, session: &mut Session, needed: &mut CounterMap) -> Result<(), SessionError> {
-        let refusal = |code| match code {
-            // The parent was deleted meanwhile, as happens to an empty container.
-            ErrorCode::NO_NODE => None,
-            ErrorCode::NO_AUTH => Some("this session needs the permissions to read, create and delete there".to_owned()),
-            code => Some(code.to_string()),
-        };
+        let mut waiting = VecDeque::new();
         for (missing, parent) in self.shortfalls(session, needed)? {
-            let failure = match missing {
-                Ok(missing) if missing > self.fillers_left => {
-                    Some(format!("it needs {missing} extra creates, and the limit is {FILLERS_MAX} per command"))
-                }
-                Ok(missing) => self.fill(session, &parent, missing)?.and_then(refusal),
-                Err(code) => refusal(code),
-            };
-            needed.remove(&parent);
-            self.failures.extend(failure.map(|why| (parent, why)));
+            match missing {
+                Ok(missing @ 1..) => waiting.push_back((missing, parent)),
+                missing => self.finish(needed, parent, missing.err().and_then(refusal)),
+            }
+        }
+        // A parent that refuses its fillers returns its share of the limit, which may admit further parents.
+        loop {
+            let mut admitted = Vec::new();
+            while let Some((missing, parent)) = waiting.pop_front_if(|(missing, _)| *missing <= self.fillers_left) {
+                self.fillers_left -= missing;
+                admitted.push((missing, parent));
+            }
+            if admitted.is_empty() {
+                break;
+            }
+            for (refused, (missing, parent)) in self.fill(session, &admitted)?.into_iter().zip(admitted) {
+                self.fillers_left += refused.map_or(0, |_| missing);
+                self.finish(needed, parent, refused.and_then(refusal));
+            }
+        }
+        for (missing, parent) in waiting {
+            self.finish(needed, parent, Some(format!("it needs {missing} extra creates, and the limit is {FILLERS_MAX} per command")));
         }
         Ok(())
     }
 
-    /// Raises one counter by `count`. Returns the error code if the server refuses.
-    fn fill(&mut self, session: &mut Session, parent: &str, count: u32) -> Result<Option<ErrorCode>, SessionError> {
-        let refused = match &mut self.simulated {
-            Some(simulated) => {
-                *simulated.entry(parent.to_owned()).or_default() += count;
-                None
-            }
-            None => fill(session, &full_path(self.base, parent), count)?,
-        };
-        self.fillers_left -= refused.map_or(count, |_| 0);
-        Ok(refused)
+    fn finish(&mut self, needed: &mut CounterMap, parent: String, failure: Option<String>) {
+        needed.remove(&parent);
+        self.failures.extend(failure.map(|why| (parent, why)));
+    }
+
+    /// Raises each parent's counter by its count. Returns an error code for each parent that the server refuses.
+    fn fill(&mut self, session: &mut Session, parents: &[(u32, String)]) -> Result<Vec<Option<ErrorCode>>, SessionError> {
+        if let Some(simulated) = &mut self.simulated {
+            parents.iter().for_each(|(count, parent)| *simulated.entry(parent.clone()).or_default() += count);
+            return Ok(vec![None; parents.len()]);
+        }
+        let requests = parents
+            .iter()
+            .enumerate()
+            .flat_map(|(index, (count, parent))| fillers(full_path(self.base, parent), *count).map(move |parts| (index, parts)));
+        send_each(session, parents.len(), requests)
     }
 
     /// Reads how far each counter is too low. The smallest shortfall comes first, so that the limit affects the fewest parents.

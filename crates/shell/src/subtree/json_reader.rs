@@ -1,24 +1,22 @@
 //! Reads and validates an export file one znode at a time, so that memory use does not grow with the data.
 
-use std::cell::Cell;
 use std::fmt;
-use std::io::{self, BufReader, Read};
-use std::sync::Arc;
+use std::io::Read;
+use std::sync::{Arc, LazyLock};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use paddock_proto::path;
-use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
 use super::acl_text;
 use super::counters::CounterMap;
+use super::json_cursor::{JsonCursor, JsonError};
 use super::json_writer::VERSION;
 use super::record::{ZnodeKind, ZnodeRecord, entry_bytes, open_acl};
 use super::walk::SharedAcl;
 use crate::encoding;
 
-/// Bytes read from the file at a time.
-const BUFFER_BYTES: usize = 256 << 10;
 /// Longest time to live of a znode, in ms.
 const TTL_MS_MAX: i64 = 0xff_ffff_ffff;
 /// The maximum size of a path or an ACL. With default settings, a server rejects a request that contains a larger one.
@@ -26,13 +24,16 @@ const PATH_OR_ACL_BYTES_MAX: usize = 1 << 20;
 /// A long error message is shortened to this many bytes from each end, because it may quote a huge string.
 const MESSAGE_END_BYTES: usize = 500;
 /// Parser messages that do not explain their cause, each with a hint about the usual cause.
-const HINTS: [(&str, &str); 3] = [
+const HINTS: [(&str, &str); 4] = [
     ("invalid unicode code point", ": the file is not UTF-8; save it as UTF-8"),
     ("expected value", ": that is not JSON; the file must be as `export` writes it, without comments or other text"),
+    ("expected an export", "; the file must be as `export` writes it, without comments or other text"),
     ("EOF while parsing", ": the input is empty or truncated"),
 ];
 const FILE_KEYS: &[&str] = &["version", "source", "znodes", "counters"];
 const ZNODE_KEYS: &[&str] = &["path", "data", "base64", "acl", "container", "ttl"];
+
+static OPEN_ACL: LazyLock<SharedAcl> = LazyLock::new(open_acl);
 
 /// Calls `each` for every znode, in file order. An error from `each` stops the read, and is returned with the znode's line number. The
 /// parser holds each string in memory, so a znode with more than `text_bytes_max` bytes of text is also an error.
@@ -46,31 +47,26 @@ pub(super) fn read(
     each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>,
 ) -> Result<CounterMap, String> {
     let text = encoding::utf_8(input).map_err(|error| error.to_string())?;
-    let bytes_since_znode = &Cell::new(0);
-    let mut bounded = Bounded { text, bytes_since_znode, bytes_max: text_bytes_max, is_cut: false };
-    let mut path = String::new();
-    let outcome = {
-        let mut json = serde_json::Deserializer::from_reader(BufReader::with_capacity(BUFFER_BYTES, &mut bounded));
-        json.deserialize_map(FileVisitor { each, last_acl: open_acl(), path: &mut path, bytes_since_znode })
-            .and_then(|counters| json.end().map(|()| counters))
-    };
-    let why = match outcome {
-        outcome if bounded.is_cut => {
-            let znode = if path.is_empty() { "a znode".to_owned() } else { format!("znode {path:?}") };
-            let line = outcome.err().map_or_else(String::new, |error| format!(" at line {}", error.line()));
+    let mut json = JsonCursor::new(text, text_bytes_max);
+    let why = match read_export(&mut json, each) {
+        Ok(counters) => return Ok(counters),
+        Err(JsonError::Invalid(why)) => why,
+        Err(JsonError::TooLarge { line }) => {
+            // The incomplete znode cannot be parsed, but the attempt usually reaches its path.
+            let mut path = None;
+            drop(serde_json::Deserializer::from_slice(json.rest()).deserialize_map(ZnodeVisitor(&mut path)));
+            let znode = path.map_or_else(|| "a znode".to_owned(), |path| format!("znode {path:?}"));
             format!(
-                "{znode} is too large: it has more than {text_bytes_max} bytes of text{line}. If the servers accept such znodes, set their \
-                 jute.maxbuffer in --client-configuration"
+                "{znode} is too large: it has more than {text_bytes_max} bytes of text at line {line}. If the servers accept such znodes, \
+                 set their jute.maxbuffer in --client-configuration"
             )
         }
-        Ok(counters) => return Ok(counters),
-        Err(error) => error.to_string(),
     };
-    let hint = hint_for_serde_json(&why);
+    let hint = hint_for(&why);
     Err(shortened(why) + hint)
 }
 
-fn hint_for_serde_json(message: &str) -> &'static str {
+fn hint_for(message: &str) -> &'static str {
     HINTS.iter().find(|(start, _)| message.starts_with(start)).map_or("", |(_, hint)| hint)
 }
 
@@ -83,91 +79,62 @@ fn shortened(message: String) -> String {
     format!("{head}…{tail}")
 }
 
-/// A reader that reports end of file after too many bytes without a complete znode. It does not return an I/O error, because the parser
-/// would give no line number for that.
-struct Bounded<'a, R> {
-    text: R,
-    /// The visitors reset this after each znode and counter.
-    bytes_since_znode: &'a Cell<usize>,
-    bytes_max: usize,
-    is_cut: bool,
-}
-
-impl<R: Read> Read for Bounded<'_, R> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if self.bytes_since_znode.get() > self.bytes_max {
-            self.is_cut = true;
-            return Ok(0);
-        }
-        let count = self.text.read(out)?;
-        self.bytes_since_znode.update(|bytes| bytes + count);
-        Ok(count)
-    }
-}
-
-/// Reader of the whole file.
-struct FileVisitor<'a> {
-    each: &'a mut dyn FnMut(ZnodeRecord) -> Result<(), String>,
-    /// The latest ACL: most znodes share one with the znode before them.
-    last_acl: SharedAcl,
-    /// The path of the znode that is being read, once it is known.
-    path: &'a mut String,
-    /// See `Bounded`.
-    bytes_since_znode: &'a Cell<usize>,
-}
-
-impl<'de> Visitor<'de> for FileVisitor<'_> {
-    type Value = CounterMap;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an export: an object with the key \"znodes\"")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<CounterMap, A::Error> {
-        let mut version = None;
-        let mut source = None;
-        let mut znodes = None;
-        let mut counters = None;
-        while let Some(key) = map.next_key::<String>()? {
-            match key.as_str() {
-                "version" => {
-                    set(&mut version, "version", || map.next_value::<u64>())?;
-                    if let Some(number) = version.filter(|number| *number != VERSION) {
-                        return Err(A::Error::custom(format!("version {number} of the format is not known; this Paddock reads {VERSION}")));
-                    }
+fn read_export<R: Read>(
+    json: &mut JsonCursor<R>,
+    each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>,
+) -> Result<CounterMap, JsonError> {
+    let mut keys = Vec::new();
+    let mut counters = CounterMap::new();
+    json.elements(*b"{}", "an export: an object with the key \"znodes\"", &mut |json| {
+        let key = json.key()?;
+        match key.as_str() {
+            _ if keys.contains(&key) => return Err(json.error(&format!("duplicate field `{key}`"))),
+            "version" => {
+                let number: u64 = json.value()?;
+                if number != VERSION {
+                    return Err(json.error(&format!("version {number} of the format is not known; this Paddock reads {VERSION}")));
                 }
-                "source" => set(&mut source, "source", || map.next_value::<String>())?,
-                "znodes" => set(&mut znodes, "znodes", || map.next_value_seed(With(ZnodesVisitor(&mut self))))?,
-                "counters" => set(&mut counters, "counters", || map.next_value_seed(With(CountersVisitor(self.bytes_since_znode))))?,
-                other => return Err(A::Error::unknown_field(other, FILE_KEYS)),
             }
+            "source" => drop(json.value::<String>()?),
+            "znodes" => read_znodes(json, each)?,
+            "counters" => counters = read_counters(json)?,
+            _ => return Err(json.error(&serde_json::Error::unknown_field(&key, FILE_KEYS).to_string())),
         }
-        znodes.ok_or_else(|| A::Error::missing_field("znodes"))?;
-        Ok(counters.unwrap_or_default())
+        keys.push(key);
+        Ok(())
+    })?;
+    if !keys.iter().any(|key| key == "znodes") {
+        return Err(json.error("missing field `znodes`"));
     }
+    json.end().map(|()| counters)
 }
 
-/// Reader of the sequence counters. It holds `Bounded::bytes_since_znode`.
-struct CountersVisitor<'a>(&'a Cell<usize>);
-
-impl<'de> Visitor<'de> for CountersVisitor<'_> {
-    type Value = CounterMap;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("sequence counters: an object such as {\"/queue\": 50}")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<CounterMap, A::Error> {
-        let mut counters = CounterMap::new();
-        while let Some(path) = map.next_key_seed(With(Text(checked_path)))? {
-            if counters.contains_key(&path) {
-                return Err(A::Error::custom(format!("the counter of {path:?} is listed twice")));
-            }
-            counters.insert(path, map.next_value()?);
-            self.0.set(0);
+fn read_znodes<R: Read>(json: &mut JsonCursor<R>, each: &mut dyn FnMut(ZnodeRecord) -> Result<(), String>) -> Result<(), JsonError> {
+    // Most znodes share an ACL with the znode before them.
+    let mut last_acl = open_acl();
+    json.elements(*b"[]", "a list of znodes", &mut |json| {
+        let ParsedZnode(mut record) = json.value()?;
+        json.end_item();
+        if record.acl != last_acl {
+            last_acl = record.acl;
         }
-        Ok(counters)
-    }
+        record.acl = Arc::clone(&last_acl);
+        each(record).map_err(|why| json.error(&why))
+    })
+}
+
+fn read_counters<R: Read>(json: &mut JsonCursor<R>) -> Result<CounterMap, JsonError> {
+    let mut counters = CounterMap::new();
+    json.elements(*b"{}", "sequence counters: an object such as {\"/queue\": 50}", &mut |json| {
+        let path = checked_path(&json.key()?).map_err(|why| json.error(&why))?;
+        if counters.contains_key(&path) {
+            return Err(json.error(&format!("the counter of {path:?} is listed twice")));
+        }
+        counters.insert(path, json.value()?);
+        json.end_item();
+        Ok(())
+    })?;
+    Ok(counters)
 }
 
 /// Stores the value of `key` in `slot`. Fails if the key is duplicated.
@@ -190,34 +157,25 @@ impl<'de, V: Visitor<'de>> DeserializeSeed<'de> for With<V> {
     }
 }
 
-/// Reader of the list of znodes.
-struct ZnodesVisitor<'a, 'b>(&'a mut FileVisitor<'b>);
+struct ParsedZnode(ZnodeRecord);
 
-impl<'de> Visitor<'de> for ZnodesVisitor<'_, '_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list of znodes")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
-        while list.next_element_seed(With(ZnodeVisitor(&mut *self.0)))?.is_some() {}
-        Ok(())
+impl<'de> Deserialize<'de> for ParsedZnode {
+    fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
+        json.deserialize_map(ZnodeVisitor(&mut None)).map(Self)
     }
 }
 
-/// Parses one znode. It also invokes the callback, so that an error from the callback gets the znode's line number.
-struct ZnodeVisitor<'a, 'b>(&'a mut FileVisitor<'b>);
+/// Parses one znode. If that fails, it leaves the znode's path, if known, for the error message.
+struct ZnodeVisitor<'a>(&'a mut Option<String>);
 
-impl<'de> Visitor<'de> for ZnodeVisitor<'_, '_> {
-    type Value = ();
+impl<'de> Visitor<'de> for ZnodeVisitor<'_> {
+    type Value = ZnodeRecord;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a znode: an object with the key \"path\"")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        let mut path = None;
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<ZnodeRecord, A::Error> {
         let mut data = None;
         let mut base64 = None;
         let mut acl = None;
@@ -225,19 +183,16 @@ impl<'de> Visitor<'de> for ZnodeVisitor<'_, '_> {
         let mut ttl = None;
         while let Some(key) = map.next_key::<String>()? {
             match key.as_str() {
-                "path" => {
-                    set(&mut path, "path", || map.next_value_seed(With(Text(checked_path))))?;
-                    self.0.path.push_str(path.as_deref().unwrap_or_default());
-                }
+                "path" => set(self.0, "path", || map.next_value_seed(With(Text(checked_path))))?,
                 "data" => set(&mut data, "data", || map.next_value::<Option<String>>())?,
                 "base64" => set(&mut base64, "base64", || map.next_value_seed(With(Text(decoded))))?,
-                "acl" => set(&mut acl, "acl", || map.next_value_seed(With(AclVisitor(&mut self.0.last_acl))))?,
+                "acl" => set(&mut acl, "acl", || map.next_value_seed(With(AclVisitor)))?,
                 "container" => set(&mut container, "container", || map.next_value::<bool>())?,
                 "ttl" => set(&mut ttl, "ttl", || map.next_value::<i64>())?,
                 other => return Err(A::Error::unknown_field(other, ZNODE_KEYS)),
             }
         }
-        let path = path.ok_or_else(|| A::Error::missing_field("path"))?;
+        let path = self.0.take().ok_or_else(|| A::Error::missing_field("path"))?;
         let bad = |why: &str| Err(A::Error::custom(format!("znode {path:?}: {why}")));
         let data = match (data, base64) {
             (Some(_), Some(_)) => return bad("it has both \"data\" and \"base64\""),
@@ -251,9 +206,7 @@ impl<'de> Visitor<'de> for ZnodeVisitor<'_, '_> {
             (false, Some(ms @ 1..=TTL_MS_MAX)) => ZnodeKind::Ttl(ms),
             (false, Some(ms)) => return bad(&format!("\"ttl\" is {ms} ms, where 1 to {TTL_MS_MAX} are allowed")),
         };
-        self.0.path.clear();
-        self.0.bytes_since_znode.set(0);
-        (self.0.each)(ZnodeRecord { path, data, acl: acl.unwrap_or_else(open_acl), kind }).map_err(A::Error::custom)
+        Ok(ZnodeRecord { path, data, acl: acl.unwrap_or_else(|| Arc::clone(&OPEN_ACL)), kind })
     }
 }
 
@@ -287,9 +240,9 @@ fn decoded(text: &str) -> Result<Vec<u8>, String> {
 }
 
 /// Reader of an ACL.
-struct AclVisitor<'a>(&'a mut SharedAcl);
+struct AclVisitor;
 
-impl<'de> Visitor<'de> for AclVisitor<'_> {
+impl<'de> Visitor<'de> for AclVisitor {
     type Value = SharedAcl;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -309,15 +262,14 @@ impl<'de> Visitor<'de> for AclVisitor<'_> {
         if entries.is_empty() {
             return Err(A::Error::custom("an ACL must have at least one entry; leave \"acl\" out for world:anyone:cdrwa"));
         }
-        if **self.0 != *entries {
-            *self.0 = entries.into();
-        }
-        Ok(Arc::clone(self.0))
+        Ok(entries.into())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+
     use super::super::json_writer::JsonWriter;
     use super::*;
 
@@ -399,6 +351,27 @@ mod tests {
         }
         let why = read_all(b"{\"znodes\": [{\"path\": \"/\", \"data\": \"\xfc\"}]}").expect_err("is no UTF-8");
         assert!(why.contains("save it as UTF-8"), "{why}");
+    }
+
+    #[test]
+    fn the_result_does_not_depend_on_how_the_input_is_split() {
+        let good = "{\"znodes\": [{\"path\": \"/\", \"data\": \"ü\\ud83d\\ude00\", \"ttl\": 1234},\n {\"path\": \"/a\", \"data\": null}],\n\
+                    \"counters\": {\"/\": 5678}, \"version\": 1}";
+        for (text, expected) in [
+            (good.to_owned(), Ok(CounterMap::from([("/".to_owned(), 5678)]))),
+            (good.replace("null", "nulL"), Err("expected ident at line 2 column 28")),
+            (good.replace("}],", "},],"), Err("trailing comma at line 2 column 31")),
+            (good.replace("\"counters\":", "\"znodes\":"), Err("duplicate field `znodes` at line 3 column 9")),
+        ] {
+            for split in 0..text.len() {
+                let (head, tail) = text.as_bytes().split_at(split);
+                assert_eq!(read(head.chain(tail), TEXT_BYTES_MAX, &mut |_| Ok(())), expected.clone().map_err(str::to_owned), "at {split}");
+            }
+        }
+        for length in 0..good.len() {
+            let why = read_all(&good.as_bytes()[..length]).expect_err("is truncated");
+            assert!(why.ends_with("the input is empty or truncated"), "at {length}: {why}");
+        }
     }
 
     #[test]

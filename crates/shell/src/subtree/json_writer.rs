@@ -93,16 +93,31 @@ pub fn end_of_export(counters: &BTreeMap<String, u32>) -> String {
 /// The data as text, if a person can read it: UTF-8 without control characters other than tabs and line ends.
 pub(super) fn text(data: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(data).ok()?;
-    let is_readable = text.chars().all(|c| !c.is_control() || matches!(c, '\t' | '\n' | '\r'));
-    is_readable.then_some(text)
+    find_special(text, |c| c.is_control() && !matches!(c, '\t' | '\n' | '\r')).is_none().then_some(text)
+}
+
+/// Finds the first character for which `is_special` holds. It must not hold for printable ASCII other than a quote or a backslash.
+fn find_special(text: &str, is_special: fn(char) -> bool) -> Option<(usize, char)> {
+    let bytes = text.as_bytes();
+    let mut at = 0;
+    loop {
+        // This crate is optimized for size, so an iterator would cost a function call for each byte.
+        while at < bytes.len() && matches!(bytes[at], b' '..=b'!' | b'#'..=b'[' | b']'..=b'~') {
+            at += 1;
+        }
+        let c = text[at..].chars().next()?;
+        if is_special(c) {
+            return Some((at, c));
+        }
+        at += c.len_utf8();
+    }
 }
 
 /// Appends a JSON string. Also escapes characters that are unsafe on a terminal, because the file may be printed.
 fn push_text(out: &mut String, text: &str) {
     out.push('"');
     let mut rest = text;
-    while let Some(at) = rest.find(|c: char| matches!(c, '"' | '\\') || is_unsafe(c)) {
-        let c = rest[at..].chars().next().expect("was found");
+    while let Some((at, c)) = find_special(rest, |c| matches!(c, '"' | '\\') || is_unsafe(c)) {
         out.push_str(&rest[..at]);
         match c {
             '"' => out.push_str("\\\""),

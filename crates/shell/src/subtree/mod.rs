@@ -20,6 +20,7 @@ mod export;
 mod fake;
 mod find;
 mod import;
+mod json_cursor;
 mod json_reader;
 mod json_writer;
 pub(crate) mod listing;

@@ -21,8 +21,7 @@ use paddock_proto::records::data::{Acl, Id};
 use super::acl_text;
 use super::overwrite::{WriteOrder, is_authenticated};
 use super::record::{ZnodeKind, ZnodeRecord, open_acl};
-use super::restore::trial::attempt_at;
-use super::restore::write::Part;
+use super::restore::write::{Part, send_each};
 use super::survey::{SubtreeCheck, Use};
 use super::walk::full_path;
 
@@ -198,7 +197,7 @@ impl Destination {
     pub(super) fn try_out(&self, session: &mut Session, survey: &SubtreeCheck) -> Result<(), String> {
         let open = Use { acl: open_acl(), path: "/".to_owned(), is_parent: false };
         let place = if self.may_exist { full_path(&self.base, TRIAL_PATH) } else { self.base.clone() };
-        match self.attempt(session, &place, &open, ZnodeKind::Persistent)? {
+        match attempts(session, &place, &[(&open, ZnodeKind::Persistent)])?[0] {
             ErrorCode::OK => {}
             ErrorCode::NO_NODE => {
                 return Err(format!("the parent of {} does not exist; create it first", self.base));
@@ -211,8 +210,11 @@ impl Destination {
         if let Some((_, largest)) = &survey.largest {
             self.try_size(session, largest)?;
         }
-        for used in &survey.acls {
-            match self.attempt(session, &place, used, ZnodeKind::Persistent)? {
+        let mut trials: Vec<_> = survey.acls.iter().map(|used| (used, ZnodeKind::Persistent)).collect();
+        trials.extend(survey.ttl.is_some().then_some((&open, ZnodeKind::Ttl(1))));
+        let codes = attempts(session, &place, &trials)?;
+        for (used, code) in survey.acls.iter().zip(&codes) {
+            match *code {
                 ErrorCode::OK => {}
                 ErrorCode::NO_AUTH => {
                     return Err(format!(
@@ -225,7 +227,7 @@ impl Destination {
             }
         }
         if let Some(path) = &survey.ttl {
-            match self.attempt(session, &place, &open, ZnodeKind::Ttl(1))? {
+            match codes[survey.acls.len()] {
                 ErrorCode::OK => {}
                 code => {
                     return Err(format!("cannot create the TTL znode {path:?}: {code}; the server needs extendedTypesEnabled=true"));
@@ -247,13 +249,6 @@ impl Destination {
             "nothing was written: {path} is too large. The server rejects its request of {bytes} bytes; the limit is \
              jute.maxbuffer, 1048575 bytes by default. Make the znode smaller, or raise the limit on all servers and clients"
         ))
-    }
-
-    /// Tests an ACL with a multi that creates a znode, then a child if needed, and then the same znode again so that the multi fails.
-    fn attempt(&self, session: &mut Session, place: &str, used: &Use, kind: ZnodeKind) -> Result<ErrorCode, String> {
-        let create = || Part::create(place, None, &used.acl, kind);
-        let child = used.is_parent.then(|| Part::create(&full_path(place, "/child"), None, &open_acl(), ZnodeKind::Persistent));
-        Ok(attempt_at(session, &create, child.into_iter().collect())?.unwrap_or(ErrorCode::OK))
     }
 
     /// The znodes among these that exist and differ, with the difference.
@@ -448,6 +443,17 @@ impl Destination {
         })?;
         Ok(found)
     }
+}
+
+/// Tests each ACL with a multi that creates a znode, then a child if needed, and then the same znode again so that the multi fails.
+fn attempts(session: &mut Session, place: &str, trials: &[(&Use, ZnodeKind)]) -> Result<Vec<ErrorCode>, String> {
+    let requests = trials.iter().map(|(used, kind)| {
+        let create = || Part::create(place, None, &used.acl, *kind);
+        let child = used.is_parent.then(|| Part::create(&full_path(place, "/child"), None, &open_acl(), ZnodeKind::Persistent));
+        [create()].into_iter().chain(child).chain([create()]).collect()
+    });
+    let codes = send_each(session, trials.len(), requests.enumerate()).map_err(|error| error.to_string())?;
+    Ok(codes.into_iter().map(|code| code.filter(|code| *code != ErrorCode::NODE_EXISTS).unwrap_or(ErrorCode::OK)).collect())
 }
 
 /// Tests whether the server accepts a request body of this size, by sending a write that cannot succeed. The client protocol has no way to

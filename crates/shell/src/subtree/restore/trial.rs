@@ -34,11 +34,7 @@ fn attempt(session: &mut Session, parts: &[Part], expected: ErrorCode) -> Result
 }
 
 /// Tests `parts` in a multi that first creates a znode for them. The multi ends by creating the same znode again, so it always fails.
-pub(in crate::subtree) fn attempt_at(
-    session: &mut Session,
-    create: &dyn Fn() -> Part,
-    parts: Vec<Part>,
-) -> Result<Option<ErrorCode>, String> {
+fn attempt_at(session: &mut Session, create: &dyn Fn() -> Part, parts: Vec<Part>) -> Result<Option<ErrorCode>, String> {
     attempt(session, &[create()].into_iter().chain(parts).chain([create()]).collect::<Vec<_>>(), ErrorCode::NODE_EXISTS)
 }
 

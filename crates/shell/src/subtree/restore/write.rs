@@ -106,14 +106,41 @@ fn pack(groups: impl Iterator<Item = Vec<Part>>) -> impl Iterator<Item = Vec<Par
     })
 }
 
-/// Raises the sequence counter of `parent` by `count`. Returns the error code if the server refuses.
-pub(in crate::subtree) fn fill(session: &mut Session, parent: &str, count: u32) -> Result<Option<ErrorCode>, SessionError> {
-    for parts in pack((0..count).map(|_| filler(parent))) {
-        if let Some((_, code)) = send(session, &parts)? {
-            return Ok(Some(code));
+/// Pipelines requests that do not depend on each other's results, about one full multi's bytes at a time. Each request has an index below
+/// `count`, which several may share. Returns the first error code for each index.
+pub(in crate::subtree) fn send_each(
+    session: &mut Session,
+    count: usize,
+    mut requests: impl Iterator<Item = (usize, Vec<Part>)>,
+) -> Result<Vec<Option<ErrorCode>>, SessionError> {
+    let mut refused = vec![None; count];
+    loop {
+        let mut window = Vec::new();
+        let mut bytes = 0;
+        while bytes < MULTI_BYTES_MAX
+            && let Some((index, parts)) = requests.find(|(index, _)| refused[*index].is_none())
+        {
+            let (op, body) = request(&parts);
+            bytes += body.len();
+            window.push((index, op, body));
         }
+        if window.is_empty() {
+            return Ok(refused);
+        }
+        let encode = |number: u64, out: &mut Vec<u8>, xid| {
+            let (_, op, body) = &window[number as usize];
+            frames::encode_request(out, xid, *op, |out| out.extend_from_slice(body));
+        };
+        session.pipeline(window.len() as u64, encode, |number, reply| {
+            let (index, op, _) = window[number as usize];
+            refused[index] = refused[index].or_else(|| failure(reply, op).map(|(_, code)| code));
+        })?;
     }
-    Ok(None)
+}
+
+/// The requests that raise the sequence counter of `parent` by `count`.
+pub(in crate::subtree) fn fillers(parent: String, count: u32) -> impl Iterator<Item = Vec<Part>> {
+    pack((0..count).map(move |_| filler(&parent)))
 }
 
 impl Plan {
