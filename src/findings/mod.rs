@@ -5,6 +5,7 @@
 //! disk. Like logging, these calls use no file, socket or clock, and take only a leaf lock, so they are allowed everywhere. The table
 //! belongs to the process for the same reason. No decision of the server may depend on the table.
 
+pub(crate) mod client_addresses;
 mod code;
 pub(crate) mod disk_space;
 pub(crate) mod file;

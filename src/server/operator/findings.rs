@@ -9,7 +9,7 @@ use super::trends::{CHECK_SECONDS, Trends};
 use super::view::NodeView;
 use super::{clock_difference, settings_mismatch};
 use crate::config::Config;
-use crate::findings::{self, Code, disk_space};
+use crate::findings::{self, Code, client_addresses, disk_space};
 use crate::server::clock::until_next;
 use crate::server::ensemble;
 use crate::server::node::Node;
@@ -51,6 +51,8 @@ async fn poll(node: Arc<Node>, view: Arc<NodeView>, config_argument: String) {
             check_sequences(&node);
         }
         ensemble::findings::update(&node, &settings.ensemble, &config_argument);
+        let partial_list = node.ensemble.as_ref().and_then(|ensemble| client_addresses::partial_list(&ensemble.members.current()));
+        findings::set(Code::PartialClientAddresses, "", partial_list);
         let seconds = node.disk.wait_ms() / 1000;
         let log_dir = settings.storage.data_log_dir.display();
         let stall = || format!("the disk of the transaction log in {log_dir} has stalled for {seconds} s. Check the kernel log");

@@ -109,8 +109,26 @@ fn reconfig(context: &Context, call: &Call, output: &mut Output) -> Result<(), F
     let (data, stat) = context.session()?.reconfigure(membership, version).at("")?;
     let text = String::from_utf8_lossy(&data);
     output.line(format!("Committed new configuration:\n{text}"))?;
+    if let Some(warning) = partial_list(&text) {
+        output.warn(&warning);
+    }
     super::print_asked_stat(call, &stat, output)?;
     output.json(|| json!({ "config": text, "stat": stat_json(&stat) }))
+}
+
+/// Warns if only some lines have a client address, because Curator replaces its connection string with the addresses that it finds.
+fn partial_list(text: &str) -> Option<String> {
+    let (_, clients) = client_addresses(text);
+    let lines = text.lines().filter_map(|line| line.strip_prefix("server.")?.split_once('='));
+    let missing: Vec<&str> = lines.filter(|(_, value)| !value.contains(';')).map(|(id, _)| id).collect();
+    (!clients.is_empty() && !missing.is_empty()).then(|| {
+        format!(
+            "the lines of server {} have no client address, so Curator clients now connect only to {}. Give all lines a client address \
+             with `reconfig -members`. `paddock member add` avoids this problem",
+            missing.join(", "),
+            clients.join(",")
+        )
+    })
 }
 
 /// The server lines of a configuration file, as one list.
@@ -133,5 +151,14 @@ mod tests {
         let (version, clients) = client_addresses(text);
         assert_eq!((version, clients.join(",")), ("1f", "0.0.0.0:2181,[::1]:2182,zk4:2".to_owned()));
         assert_eq!(client_addresses("server.1=a:2:3;a:4;a:5\nserver.2=b:2:3;;b:5").1, ["a:4"]);
+    }
+
+    #[test]
+    fn a_partial_list_of_client_addresses_is_a_warning() {
+        let warning = partial_list("server.1=a:2:3\nserver.2=b:2:3\nserver.4=d:2:3;4\nversion=1").expect("a partial list");
+        assert!(warning.contains("server 1, 2 have no client address") && warning.contains("only to d:4."), "{warning}");
+        for text in ["server.1=a:2:3\nserver.2=b:2:3", "server.1=a:2:3;4\nserver.2=b:2:3;;5"] {
+            assert_eq!(partial_list(text), None, "{text}");
+        }
     }
 }
