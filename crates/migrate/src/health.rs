@@ -32,6 +32,16 @@ pub(crate) fn judge(survey: &Survey, report: &mut Report) {
     judge_redundancy(survey, report);
 }
 
+/// Reports on the surveyed members alone, whatever the rest of the ensemble does.
+pub(crate) fn judge_surveyed(survey: &Survey, report: &mut Report) {
+    judge_serving(survey, report);
+    judge_leader(survey, report);
+    if let Some(pace) = &survey.pace {
+        judge_pace(survey, pace, report);
+    }
+    judge_trees(survey, report);
+}
+
 /// Checks that the given addresses cover all members, because other members cannot be examined.
 fn judge_membership(survey: &Survey, report: &mut Report) {
     let Some(membership) = &survey.membership else {

@@ -52,6 +52,8 @@ pub use protections::lost_protections;
 pub use release::{Kind, Release};
 use running_jvm::RunningJvm;
 use survey::Survey;
+pub use survey::SurveyedPort;
+pub use verify::MemberTest;
 
 use paddock_config::{Config, Examined};
 use paddock_console as console;
@@ -84,9 +86,13 @@ pub fn run(action: &Action, read_files: fn(&Config) -> DigestCharset) -> ExitCod
     }
 }
 
+fn ports(plan: &Plan) -> Vec<SurveyedPort> {
+    plan.hosts.iter().map(|host| SurveyedPort { host: host.clone(), transport: plan.transport.clone() }).collect()
+}
+
 /// Queries the servers. ZooKeeper 3.4 does not report its membership, so the server lines of `--config` are used instead.
 fn take_survey(plan: &Plan, common: &Common, timeout: Duration) -> Survey {
-    let mut survey = survey::take(&plan.hosts, &plan.transport, timeout);
+    let mut survey = survey::take(&ports(plan), timeout);
     if survey.membership.is_none() && survey.members.iter().any(|member| member.is_before_35() && member.mode() != Some("standalone")) {
         let examined = common.config.as_ref().and_then(|file| paddock_config::examine(file, &paddock_config::environment()).ok());
         survey.membership = examined.and_then(|examined| Membership::parse(&examined.members.text(0)));
@@ -201,7 +207,7 @@ fn look_at(plan: &Plan, common: &Common, name: &str, timeout: Duration, counts: 
         return Ok((report, survey.members.iter().all(|member| member.id.is_some() || member.denial.is_some())));
     };
     let problem = survey::try_out(&plan.hosts[index], &plan.transport, timeout).err();
-    survey.compare(&plan.hosts, &plan.transport, index);
+    survey.compare(&ports(plan), index);
     survey.counts = survey.counts.map(|new| new.or_difference_of(*counts));
     *counts = survey.counts;
     verify::judge(&survey, index, problem.as_ref(), plan.target, &mut report);

@@ -107,7 +107,8 @@ impl Release {
     }
 
     /// Why servers of this release cannot be in one ensemble with Paddock, if so.
-    pub(crate) fn obstacle(self) -> Option<String> {
+    #[must_use]
+    pub fn obstacle(self) -> Option<String> {
         if self < Self(3, 4, 6) {
             return Some(format!("Java {self} does not support the election handshake of later releases (ZOOKEEPER-1633)"));
         }

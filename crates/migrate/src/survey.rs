@@ -22,6 +22,15 @@ const POLL: Duration = Duration::from_millis(50);
 /// How many times to try to observe the leader and a member at the same zxid.
 const SAMPLES_MAX: usize = 10;
 
+/// A server's client port, and how to connect to it. The names that a certificate may have differ between servers.
+#[derive(Clone, Debug)]
+pub struct SurveyedPort {
+    /// The address.
+    pub host: Host,
+    /// Plain TCP or TLS, and the SASL credentials.
+    pub transport: Transport,
+}
+
 /// Lag of a member behind the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lag {
@@ -61,11 +70,11 @@ pub(crate) struct Survey {
 
 /// Queries all servers, and waits up to `timeout` for them to reach the leader's zxid.
 #[must_use]
-pub(crate) fn take(hosts: &[Host], transport: &Transport, timeout: Duration) -> Survey {
-    let mut survey = Survey { members: hosts.iter().map(|host| meet(host, transport)).collect(), ..Survey::default() };
-    survey.read_config(hosts, transport);
+pub(crate) fn take(ports: &[SurveyedPort], timeout: Duration) -> Survey {
+    let mut survey = Survey { members: ports.iter().map(|port| meet(&port.host, &port.transport)).collect(), ..Survey::default() };
+    survey.read_config(ports);
     survey.name_members();
-    survey.pace = measure(hosts, transport, &survey.members, timeout);
+    survey.pace = measure(ports, &survey.members, timeout);
     survey
 }
 
@@ -115,25 +124,25 @@ pub(crate) fn try_out(host: &Host, transport: &Transport, timeout: Duration) -> 
     session.close()
 }
 
-fn status(host: &Host, transport: &Transport) -> Option<Status> {
-    match words::ask_host(host, transport, "srvr") {
+fn status(port: &SurveyedPort) -> Option<Status> {
+    match words::ask_host(&port.host, &port.transport, "srvr") {
         Answer::Text(text) => Status::parse(&text),
         _ => None,
     }
 }
 
 /// Reads the leader's zxid, then polls the other members until they reach it or `timeout` expires.
-fn measure(hosts: &[Host], transport: &Transport, members: &[Member], timeout: Duration) -> Option<Pace> {
+fn measure(ports: &[SurveyedPort], members: &[Member], timeout: Duration) -> Option<Pace> {
     let leader = members.iter().position(Member::leads)?;
-    let zxid = status(&hosts[leader], transport)?.zxid?;
+    let zxid = status(&ports[leader])?.zxid?;
     let deadline = Instant::now() + timeout;
     let mut lags: Vec<Lag> = members.iter().map(|member| Lag::Behind(member.zxid())).collect();
     lags[leader] = Lag::None;
     loop {
-        for (lag, (host, _)) in
-            lags.iter_mut().zip(hosts.iter().zip(members)).filter(|(lag, (_, member))| **lag != Lag::None && member.serves())
+        for (lag, (port, _)) in
+            lags.iter_mut().zip(ports.iter().zip(members)).filter(|(lag, (_, member))| **lag != Lag::None && member.serves())
         {
-            let reached = status(host, transport).and_then(|status| status.zxid);
+            let reached = status(port).and_then(|status| status.zxid);
             // A leader without a txn in its epoch reports the zxid with counter 0, which its followers never report.
             *lag = if reached.is_some_and(|reached| reached >= zxid || zxid.counter() == 0) { Lag::None } else { Lag::Behind(reached) };
         }
@@ -147,9 +156,9 @@ fn measure(hosts: &[Host], transport: &Transport, members: &[Member], timeout: D
 
 impl Survey {
     /// Reads the membership and the ACL schemes from the first server that accepts a session.
-    fn read_config(&mut self, hosts: &[Host], transport: &Transport) {
-        let serving = hosts.iter().zip(&self.members).filter(|(_, member)| member.serves() || member.has_given_session == Some(true));
-        for (host, member) in serving {
+    fn read_config(&mut self, ports: &[SurveyedPort]) {
+        let serving = ports.iter().zip(&self.members).filter(|(_, member)| member.serves() || member.has_given_session == Some(true));
+        for (SurveyedPort { host, transport }, member) in serving {
             match read(host, transport, member) {
                 Ok((text, schemes)) => {
                     self.membership = text.as_deref().and_then(Membership::parse);
@@ -174,18 +183,18 @@ impl Survey {
     }
 
     /// Compares the digests and znode counts of the leader and this member. If the member leads, another member takes its place.
-    pub(crate) fn compare(&mut self, hosts: &[Host], transport: &Transport, index: usize) {
+    pub(crate) fn compare(&mut self, ports: &[SurveyedPort], index: usize) {
         let Some(leader) = self.pace.as_ref().map(|pace| pace.leader) else { return };
         let other = || self.members.iter().position(|member| member.serves() && !member.leads());
         let Some(index) = Some(index).filter(|index| *index != leader).or_else(other) else { return };
         for each in [leader, index] {
             if self.members[each].knows("hash")
-                && let Answer::Text(text) = words::ask_host(&hosts[each], transport, "hash")
+                && let Answer::Text(text) = words::ask_host(&ports[each].host, &ports[each].transport, "hash")
             {
                 self.members[each].digests = digests(&text);
             }
         }
-        let samples = sample_counts(&hosts[leader], &hosts[index], transport).unwrap_or_default();
+        let samples = sample_counts(&ports[leader], &ports[index]).unwrap_or_default();
         self.counts = Some(Counts { index, outcome: Outcome::of(&samples) });
     }
 
@@ -197,8 +206,8 @@ impl Survey {
 }
 
 /// Reads the znode counts until both servers are at one zxid. Returns `None` if too few readings succeed.
-fn sample_counts(leader: &Host, member: &Host, transport: &Transport) -> Option<Vec<Sample>> {
-    let read = |host| status(host, transport).and_then(|status| status.zxid.zip(status.node_count));
+fn sample_counts(leader: &SurveyedPort, member: &SurveyedPort) -> Option<Vec<Sample>> {
+    let read = |port| status(port).and_then(|status| status.zxid.zip(status.node_count));
     let take = || Some(Sample { leader_before: read(leader)?, member: read(member)?, leader_after: read(leader)? });
     let mut samples = Vec::new();
     for _ in 0..SAMPLES_MAX {
@@ -236,7 +245,7 @@ mod tests {
     #[test]
     fn an_unreachable_server_is_recorded_as_not_responding() {
         let host = Host { name: "127.0.0.1".to_owned(), port: 1 };
-        let survey = take(std::slice::from_ref(&host), &Transport::default(), Duration::ZERO);
+        let survey = take(&[SurveyedPort { host: host.clone(), transport: Transport::default() }], Duration::ZERO);
         assert!(survey.members[0].silence.is_some() && survey.pace.is_none() && survey.membership.is_none());
         assert!(try_out(&host, &Transport::default(), Duration::ZERO).is_err());
     }

@@ -1,5 +1,7 @@
 //! `paddock migrate verify`: whether a member works after it was replaced.
 
+use std::time::Duration;
+
 use paddock_client::session::SessionError;
 
 use super::args::Target;
@@ -9,10 +11,45 @@ use super::finding::{Level, Report};
 use super::health;
 use super::member::Member;
 use super::release::Kind;
-use super::survey::Survey;
+use super::survey::{self, Survey, SurveyedPort};
 
 pub(crate) const CHECK_CREDENTIALS: &str =
     "Repeat the command with a client's credentials: --sasl-kerberos or other --sasl options, --tls-ca and --tls-cert, or PADDOCK_AUTH";
+
+/// How long one run of [`MemberTest`] waits for the member to reach the leader's zxid.
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
+
+/// The part of `migrate verify` that concerns one member of either product: it serves a session, and has the leader's data.
+#[derive(Debug, Default)]
+pub struct MemberTest {
+    /// The znode counts of the previous run.
+    counts: Option<Counts>,
+}
+
+impl MemberTest {
+    /// Tests the first of `ports`. Unless it is standalone or a sole member, the second is the leader, or a follower if the first leads.
+    ///
+    /// # Errors
+    /// The problems that were found. The caller may run the test again.
+    pub fn run(&mut self, ports: &[SurveyedPort]) -> Result<(), String> {
+        let SurveyedPort { host, transport } = ports.first().ok_or("no server was named")?;
+        let mut survey = survey::take(ports, CATCH_UP_LIMIT);
+        let problem = survey::try_out(host, transport, CATCH_UP_LIMIT).err();
+        survey.compare(ports, 0);
+        survey.counts = survey.counts.map(|new| new.or_difference_of(self.counts));
+        self.counts = survey.counts;
+        let problems = problems_of_first(&survey, problem.as_ref());
+        if problems.is_empty() { Ok(()) } else { Err(problems.join("; ")) }
+    }
+}
+
+fn problems_of_first(survey: &Survey, problem: Option<&SessionError>) -> Vec<String> {
+    let mut report = Report::default();
+    judge_service(survey, 0, problem, &mut report);
+    health::judge_surveyed(survey, &mut report);
+    let stops = report.findings.into_iter().filter(|finding| finding.level == Level::Stop);
+    stops.map(|finding| format!("{}: {}", finding.about, finding.text)).collect()
+}
 
 /// Reports on the member with this index, and on the ensemble. `problem` is the error of the test session on that member, if any.
 pub(crate) fn judge(survey: &Survey, index: usize, problem: Option<&SessionError>, target: Target, report: &mut Report) {
@@ -26,6 +63,15 @@ pub(crate) fn judge(survey: &Survey, index: usize, problem: Option<&SessionError
             kind => report.add(Level::Stop, &name, format!("runs {kind}: replace it first, or correct --member or --to")),
         }
     }
+    judge_service(survey, index, problem, report);
+    if let Some(count) = member.number("num_alive_connections").filter(|count| *count > 0) {
+        report.add(Level::Fact, &name, format!("{count} clients are connected, this command among them"));
+    }
+    health::judge(survey, report);
+}
+
+fn judge_service(survey: &Survey, index: usize, problem: Option<&SessionError>, report: &mut Report) {
+    let name = survey.members[index].name();
     match problem {
         None => report.add(Level::Good, &name, "opened a session, synced it, read, and closed it"),
         Some(problem) if problem.is_access_denied() => {
@@ -36,10 +82,6 @@ pub(crate) fn judge(survey: &Survey, index: usize, problem: Option<&SessionError
     if let Some(counts) = survey.counts {
         judge_counts(survey, counts, report);
     }
-    if let Some(count) = member.number("num_alive_connections").filter(|count| *count > 0) {
-        report.add(Level::Fact, &name, format!("{count} clients are connected, this command among them"));
-    }
-    health::judge(survey, report);
 }
 
 fn judge_counts(survey: &Survey, Counts { index, outcome }: Counts, report: &mut Report) {
@@ -96,6 +138,15 @@ mod tests {
         );
         let denied = failed(ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH);
         assert!(denied.contains("stop  server 1") && denied.contains("--sasl") && !denied.contains("roll back"), "{denied}");
+    }
+
+    #[test]
+    fn the_test_of_one_member_ignores_the_product_and_the_absent_members_but_not_the_data() {
+        let mut survey = fixtures::survey();
+        survey.members.pop();
+        assert_eq!(problems_of_first(&survey, None), [""; 0]);
+        survey.members[0].digests.insert(Zxid(0x1_0000_0100), "7".to_owned());
+        assert!(problems_of_first(&survey, None)[0].starts_with("server 1 (zk1:2181): has a digest mismatch"));
     }
 
     #[test]
