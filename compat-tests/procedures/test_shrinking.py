@@ -1,4 +1,4 @@
-"""The steps of docs/operating/ensemble.md that remove a server without dynamic reconfiguration keep the quorum."""
+"""Removing a server without dynamic reconfiguration keeps the quorum, if that server stops after the followers have restarted."""
 import pytest
 from testkit import Ensemble, Writer
 
