@@ -30,6 +30,9 @@ def measure(drawn, folder, server=None):
     if status == NOT_JUDGED and not server:
         pytest.skip(f"seed {drawn.seed} is not judged, because the machine stalled in {runs.ATTEMPTS} attempts")
     assert status == PASSED or server, f"{drawn}\n{output}"
+    for line in output.splitlines():
+        if "VIOLATION" in line:
+            print(f"seed {drawn.seed}, the last release: {line}")
     assert (folder / COSTS_FILE).exists(), f"no step was completed:\n{output}"
     return [json.loads(line) for line in (folder / COSTS_FILE).read_text().splitlines()]
 
