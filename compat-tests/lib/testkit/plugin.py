@@ -38,7 +38,7 @@ def pytest_configure(config: pytest.Config) -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     if config.getoption("numprocesses"):
         os.environ["SEED"] = str(SEED)
-    if not config.option.basetemp:
+    if not config.option.basetemp and not config.option.help:
         # pytest empties this directory, so stages that run in parallel need one each.
         first = pathlib.Path(config.args[0].partition("::")[0]).resolve()
         config.option.basetemp = stage.WORK / "pytest" / (first if first.is_dir() else first.parent).name
