@@ -405,6 +405,10 @@ differential-long: build ## compares ZooKeeper's and Paddock's responses to DIFF
 archive-long: build ## four object stores and a mount, RESTORES (100) after kills, a disaster, load, RECONNECTS (200); 20 minutes
 	compat-tests/pytest compat-tests/archive --long
 
+.PHONY: chores-long
+chores-long: build ## an upgrade, turning on TLS, growth, a migration and a backup into a bucket, under the load of Curator and kazoo
+	compat-tests/pytest compat-tests/chores --long
+
 .PHONY: hidden-faults
 hidden-faults: build ## HIDDEN_FAULTS (60) ensembles with a hidden fault must survive what `status` promises; as root, 5 minutes
 	HIDDEN_FAULTS=$(HIDDEN_FAULTS) compat-tests/pytest compat-tests/tolerance --long -m long -n 6
