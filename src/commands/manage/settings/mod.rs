@@ -165,7 +165,7 @@ fn check(examined: &Examined, file: &Path, arguments: &ShowSettings) -> bool {
     let has_its_data = || check_nearby(&examined.config.storage).map_err(bare_error).is_ok();
     let is_usable = examined.problems.is_empty() && has_its_data() && load().is_ok_and(passes);
     let compares = tries_certificates && !arguments.no_comparison;
-    let file = Some(file).filter(|_| is_usable && compares);
+    let file = (is_usable && compares).then_some(file);
     if let Some(warning) = file.and_then(|file| membership_warning(&examined.config, file)) {
         console::message(format_args!("warning: {warning}"));
     }

@@ -101,7 +101,7 @@ impl<'a> PageReader<'a> {
         }
         if let Some((cursor, sorted_until)) = self.cursor.take() {
             let goes_on = tree.walk(&cursor, &mut |id| {
-                let name = Some(tree.name(id)).filter(|_| tree.stat_fields(id).czxid > sorted_until)?;
+                let name = (tree.stat_fields(id).czxid > sorted_until).then(|| tree.name(id))?;
                 self.offer(name, || child_count(id));
                 Some(name.len() / BYTES_PER_UNIT)
             });
