@@ -1,7 +1,6 @@
 """A test with the marker `isolated` has only a loopback network. Its object store must be installed by the marker's `prepare`."""
 import pytest
-
-from . import installs
+from testkit.object_stores import installs
 
 
 @pytest.fixture(autouse=True)

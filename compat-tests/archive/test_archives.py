@@ -10,10 +10,10 @@ import subprocess
 
 import pytest
 from testkit import deps, stage, wait_for, zk
+from testkit.object_stores import installs
+from testkit.object_stores.seaweed import BUCKET, Seaweed
 
-from . import installs
 from .harness import PASSWORD, QUICKLY, SECONDS, Archiver, Writes, assert_exact, ensemble, milliseconds, moment, now_ms, standalone
-from .seaweed import BUCKET, Seaweed
 
 RESTORES = int(os.environ.get("RESTORES") or 100)
 

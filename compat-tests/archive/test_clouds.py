@@ -19,8 +19,8 @@ from collections.abc import Callable
 
 import pytest
 from testkit import certificates, debian, servers, stage, wait_for
+from testkit.object_stores import installs
 
-from . import installs
 from .harness import QUICKLY, SECONDS, Archiver, Writes, assert_exact, ensemble, get, milliseconds, moment, now_ms, standalone
 
 BUCKET = "archives"

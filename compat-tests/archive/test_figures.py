@@ -8,10 +8,10 @@ import time
 
 import pytest
 from testkit import stage
+from testkit.object_stores import installs
+from testkit.object_stores.seaweed import BUCKET, Seaweed
 
-from . import installs
 from .harness import Archiver, Writes, ensemble, now_ms, standalone
-from .seaweed import BUCKET, Seaweed
 
 LOSS_SECONDS_MAX = 15
 MEMORY_MIB_MAX = 100

@@ -5,7 +5,8 @@ import pathlib
 
 import pytest
 from testkit import Writer, certificates, deps, free_port, released_debug, run_paddock, zk
-from testkit.object_stores import BUCKET, Seaweed, seaweed_program
+from testkit.object_stores import installs
+from testkit.object_stores.seaweed import BUCKET, Seaweed
 from testkit.script_helpers import curator_jars
 
 from .load import Load
@@ -128,7 +129,7 @@ def test_one_command_migrates_a_release_that_does_not_report_its_members(tmp_pat
 
 
 @pytest.mark.long
-@pytest.mark.isolated(prepare=[seaweed_program, deps.java_server, curator_jars])
+@pytest.mark.isolated(prepare=[installs.seaweed, deps.java_server, curator_jars])
 def test_two_commands_put_a_verified_backup_into_a_bucket(tmp_path):
     store = Seaweed(tmp_path / "store").make_bucket()
     site = Site(tmp_path, 3).start()

@@ -1,4 +1,4 @@
-"""Installs the servers of the archive's tests, at pinned versions. That must be done before the network is left."""
+"""Installs the object stores and their tools, at pinned versions. That must be done before the network is left."""
 import functools
 import os
 import pathlib

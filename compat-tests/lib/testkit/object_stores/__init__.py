@@ -1,0 +1,1 @@
+"""Object stores for the tests of archives and backups."""
