@@ -55,6 +55,20 @@ def privileged_account(network: Network, kind: str) -> None:
     lead(db2, db1)
 
 
+def privileged_routine(network: Network, kind: str) -> None:
+    """A routine that root has defined bypasses `read_only` for any caller. It blocks no switchover, and its rows survive."""
+    db1, db2 = servers(network, kind)
+    for host in (db1, db2):
+        edit(host, "password_file", 'rebuild = "auto"\npassword_file')
+    set_up(db1, db2)
+    db1.sql("CREATE PROCEDURE shop.add_row() insert INTO shop.numbers VALUES (-1)")
+    lead(db2, db1)
+    with connect(db1.ip, seconds=10) as link:
+        link.cursor().execute("CALL shop.add_row()")
+    db1.says("is not rebuilt automatically")
+    assert -1 in db1.rows()
+
+
 def statement_limit(network: Network, kind: str) -> None:
     """Unlike KILL QUERY, `max_statement_time` does not end a commit's wait for the standby, so it needs no check."""
     db1, db2 = servers(network, kind, "max-statement-time=0.5\n")

@@ -115,7 +115,7 @@ def test_special_cases_of_mariadb_are_handled(network, scenario):
 @pytest.mark.long
 @pytest.mark.parametrize(("database", "scenario"), [
     *itertools.product(KINDS, [losses.weak_options, losses.filtered_standby, losses.crash_with_myisam]),
-    *itertools.product(KINDS[:2], [losses.privileged_account, losses.full_log_volume, losses.statement_limit]),
+    *itertools.product(KINDS[:2], [losses.privileged_account, losses.privileged_routine, losses.full_log_volume, losses.statement_limit]),
 ])
 def test_the_recipe_distrusts_a_standby_that_may_lack_rows(network, database, scenario):
     scenario(network, database)

@@ -98,10 +98,11 @@ impl Database {
         all.into_iter().flatten().collect()
     }
 
-    /// Whether clients can write without the role: with a privileged account, or just after a restart.
+    /// Whether clients can write without the role: with a privileged account or its stored routine, or just after a restart.
     pub(super) fn may_accept_writes_as_standby(&self) -> bool {
         let starts_writable = self.audit.options.as_ref().is_some_and(|options| !options.is_on(self.dialect.read_only_option));
-        self.is_mariadb() && (starts_writable || self.audit.privileged_accounts.is_some())
+        let has_routines = self.audit.answer.as_ref().is_some_and(|row| row.count("privileged_routines") > 0);
+        self.is_mariadb() && (starts_writable || has_routines || self.audit.privileged_accounts.is_some())
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {

@@ -212,7 +212,8 @@ SELECT SUM(variable_name LIKE '%STATUS' AND variable_value = 'ON') AS synchronou
   SUM(IF(variable_name LIKE 'COM%', variable_value, '0')) AS account_changes
 FROM information_schema.global_status
 WHERE variable_name IN ('RPL_SEMI_SYNC_MASTER_STATUS', 'RPL_SEMI_SYNC_MASTER_CLIENTS', 'THREADS_CONNECTED',
-  'COM_GRANT', 'COM_GRANT_ROLE', 'COM_REVOKE', 'COM_REVOKE_ALL', 'COM_REVOKE_ROLE', 'COM_ALTER_USER', 'COM_RENAME_USER', 'COM_DROP_USER');;
+  'COM_GRANT', 'COM_GRANT_ROLE', 'COM_REVOKE', 'COM_REVOKE_ALL', 'COM_REVOKE_ROLE', 'COM_ALTER_USER', 'COM_RENAME_USER', 'COM_DROP_USER',
+  'COM_CREATE_PROCEDURE', 'COM_CREATE_FUNCTION', 'COM_ALTER_PROCEDURE', 'COM_ALTER_FUNCTION');;
 
 -- [threads]
 -- With each probe. The relay log is intact as long as one of the two replication threads keeps running.
@@ -348,7 +349,12 @@ WITH RECURSIVE mighty (user, host, is_direct, via) AS (
   UNION SELECT holder.user, holder.host, 0, mighty.via
   FROM mysql.roles_mapping AS holder JOIN mighty ON holder.role = mighty.user AND mighty.host = ''
 )
-SELECT GROUP_CONCAT(user, '@', host, IF(is_direct, '', CONCAT(' via ', via)) ORDER BY user, host SEPARATOR ', ') AS accounts
+SELECT GROUP_CONCAT(user, '@', host, IF(is_direct, '', CONCAT(' via ', via)) ORDER BY user, host SEPARATOR ', ') AS accounts,
+  -- A routine runs with its definer's privileges, whoever calls it.
+  (SELECT COUNT(*) FROM mysql.proc AS routine JOIN mighty AS owner ON HEX(routine.definer) = HEX(CONCAT(owner.user, '@', owner.host))
+    WHERE security_type = 'DEFINER' AND db NOT IN ('mysql', 'sys', 'paddock_agent')
+      AND UPPER(CONVERT(body USING latin1)) RLIKE 'INSERT|UPDATE|DELETE|REPLACE|TRUNCATE|CREATE|DROP|ALTER|RENAME|EXECUTE|CALL'
+  ) AS privileged_routines
 FROM mighty JOIN mysql.global_priv USING (user, host)
 -- The local accounts of the packages and of the agent are administrators by nature.
 WHERE NOT (host IN ('localhost', '127.0.0.1', '::1', LOWER(@@hostname))
