@@ -83,7 +83,7 @@ fn compile(job: &TemplateJob) -> Result<Environment<'static>, Error> {
         environment.add_template_owned(NAME, job.source.clone())?;
     } else {
         strict::enforce(&mut environment);
-        environment.add_template_owned(NAME, strict::guard_operands(&job.source, syntax))?;
+        environment.add_template_owned(NAME, strict::guard(&job.source, &syntax))?;
     }
     Ok(environment)
 }

@@ -15,7 +15,7 @@ const CONVERTING: &str = "abs bool capitalize e escape float format indent int j
                           sum title upper urlencode";
 /// The filters that leave the items of their input alone, and accept `none` as an argument.
 const PASSING: &str = "attr batch chain count dictsort first groupby items last length list reverse slice sort split trim unique zip";
-/// The filter that [`guard_operands`] inserts.
+/// The filter that [`guard`] inserts.
 const OPERAND: &str = "paddock_operand";
 
 /// Holds the original filters, most of which MiniJinja does not export.
@@ -97,9 +97,39 @@ pub(super) fn enforce(environment: &mut Environment<'_>) {
     }
 }
 
-/// Passes both operands of each `~` through a filter that rejects null, because MiniJinja has no hook for operators. The filter changes no
-/// other value, and the lines keep their numbers.
-pub(super) fn guard_operands(source: &str, syntax: SyntaxConfig) -> String {
+/// Passes both operands of each `~` and the sequence of each loop through a filter that rejects null, because MiniJinja has no hook for
+/// those. The filter changes no other value, and the lines keep their numbers.
+pub(super) fn guard(source: &str, syntax: &SyntaxConfig) -> String {
+    guard_operands(&guard_loops(source, syntax.clone()), syntax.clone())
+}
+
+fn guard_loops(source: &str, syntax: SyntaxConfig) -> String {
+    let tokens: Vec<_> = tokenize(source, false, syntax).map_while(Result::ok).collect();
+    let mut guarded = String::new();
+    let mut copied = 0;
+    for tag in tokens.split_inclusive(|(token, _)| matches!(token, Token::BlockStart)) {
+        let Some((Token::Ident("for"), _)) = tag.first() else { continue };
+        let Some(start) = tag.iter().position(|(token, _)| matches!(token, Token::Ident("in"))) else { continue };
+        let mut depth = 0_i64;
+        let last = tag[start + 1..].array_windows().find(|[(previous, _), (token, _)]| {
+            match previous {
+                Token::ParenOpen | Token::BracketOpen | Token::BraceOpen => depth += 1,
+                Token::ParenClose | Token::BracketClose | Token::BraceClose => depth -= 1,
+                _ => {}
+            }
+            depth == 0 && !matches!(previous, Token::Dot) && matches!(token, Token::BlockEnd | Token::Ident("if" | "recursive"))
+        });
+        // The parser reports a syntax error.
+        let Some([(_, span), _]) = last else { continue };
+        let from = tag[start].1.end_offset as usize;
+        let to = span.end_offset as usize;
+        guarded.extend([&source[copied..from], " (", &source[from..to], ")|", OPERAND, " "]);
+        copied = to;
+    }
+    guarded + &source[copied..]
+}
+
+fn guard_operands(source: &str, syntax: SyntaxConfig) -> String {
     // The parser reports a syntax error.
     let tokens: Vec<_> = tokenize(source, false, syntax).map_while(Result::ok).collect();
     let mut guarded = String::new();
@@ -130,10 +160,31 @@ mod tests {
     use super::*;
 
     fn render(expression: &str) -> Result<String, Error> {
+        render_body(&format!("{{{{ {expression} }}}}"))
+    }
+
+    fn render_body(body: &str) -> Result<String, Error> {
         let mut environment = Environment::new();
         enforce(&mut environment);
-        let source = format!("é{{% set x = {{'null': none, 'port': 80, 'name': 'a b'}} %}}{{{{ {expression} }}}}");
-        environment.render_str(&guard_operands(&source, SyntaxConfig::default()), ()).map(|text| text.replace('é', ""))
+        let source = format!("é{{% set x = {{'null': none, 'port': 80, 'name': 'a b'}} %}}{body}");
+        environment.render_str(&guard(&source, &SyntaxConfig::default()), ()).map(|text| text.replace('é', ""))
+    }
+
+    #[test]
+    fn a_loop_over_null_fails() {
+        for (head, expected) in [
+            ("i in x.null", None),
+            ("i in x['null'] if i", None),
+            ("i in x.null or none recursive", None),
+            ("i in x.null | default([1], true)", Some("1")),
+            ("i in(x.null if false else [1, 2]) if i in [2]", Some("2")),
+            ("i in [1] + [2] recursive", Some("12")),
+            ("i in 'a' ~ x.port", Some("a80")),
+            ("(i, j) in {'if': {'b': 1}}.if | items", Some("b")),
+        ] {
+            let rendered = render_body(&format!("{{%- for {head} -%}} {{% for k in [i] %}}{{{{ k }}}}{{% endfor %}}{{% endfor %}}"));
+            assert_eq!(rendered.as_deref().ok(), expected, "{head}: {rendered:?}");
+        }
     }
 
     #[test]
