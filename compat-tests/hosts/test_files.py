@@ -205,6 +205,22 @@ def test_only_a_new_file_with_a_protected_znode_is_private(scene):
     scene.wait_text(agent.log, "old: every user can read")
 
 
+def test_a_protected_znode_leaks_neither_through_a_file_created_at_boot_nor_through_an_error(scene):
+    scene.zk.create("/secret", b"xyzzy", acl=[make_digest_acl("ann", "word", all=True)])
+    (scene.folder / "login").write_text("digest:ann:word")
+    config = """auth_file = "login"
+        [[render]]\ntemplate = "{{ text('/secret') }}"\nfallback = "down"\nto = "file"
+        [[render]]\ntemplate = "{{ text('/x/' ~ text('/secret')) }}"\nto = "other"\n"""
+    scene.run(PADDOCK, "agent", "--config", scene.configure("web", config), "reset-files")
+    assert read(scene.folder / "file") == "down"
+    agent = scene.agent("web", config)
+    scene.wait_text("file", "xyzzy")
+    assert (scene.folder / "file").stat().st_mode & 0o777 == 0o600
+    scene.wait_text(agent.log, "/x/xyzzy")
+    wait_for(lambda: scene.zk.exists("/paddock/hosts/web") and b"other" in scene.zk.get("/paddock/hosts/web")[0], "the published problem")
+    assert b"xyzzy" not in scene.zk.get("/paddock/hosts/web")[0]
+
+
 def test_bad_tables_are_refused_with_line_and_key(scene):
     render = '[[render]]\ntemplate = "a"\nto = "a"\n'
     refusals = {'[[render]]\ntemplate = "{{"': "6: render.template", '[[render]]\nsource = "none"': "6: render.source",

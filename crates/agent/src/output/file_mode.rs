@@ -13,6 +13,8 @@ use crate::template::target::{Target, parse_mode};
 
 const PRIVATE: u32 = 0o600;
 const READABLE_BY_OTHERS: u32 = 0o004;
+/// Takes the place of the saved mode while the file has had no content other than the fallback.
+const ONLY_FALLBACK: &str = "fallback";
 
 pub(crate) struct FileMode {
     record: Option<PathBuf>,
@@ -31,9 +33,24 @@ pub(super) fn saved(record: &Path) -> Option<u32> {
     parse_mode(&guarded::read_to_string(record).ok()?).ok()
 }
 
+fn save(record: &Path, text: &str) -> bool {
+    let dir = guarded::create_dir_all(record.parent().unwrap_or(Path::new(".")));
+    let written = dir.and_then(|()| new_file::write(record, text.as_bytes(), PRIVATE));
+    written.inspect_err(|error| warn(format_args!("cannot write {}: {error}; make the agent's dir writable", record.display()))).is_ok()
+}
+
+/// Call this before installing the fallback. If that creates the file, the next process must not take its mode for the operator's choice.
+pub(super) fn note_fallback(target: &Target, record: Option<&Path>) {
+    if let Some(record) = record.filter(|record| target.current_mode().is_none() && !record.exists()) {
+        save(record, ONLY_FALLBACK);
+    }
+}
+
 impl FileMode {
     pub(crate) fn load(target: &Target, record: Option<PathBuf>) -> Self {
-        let known = target.current_mode().or_else(|| saved(record.as_deref()?));
+        let has_only_fallback =
+            record.as_deref().is_some_and(|record| guarded::read_to_string(record).is_ok_and(|text| text == ONLY_FALLBACK));
+        let known = target.current_mode().filter(|_| !has_only_fallback).or_else(|| saved(record.as_deref()?));
         Self { record, known, is_new: known.is_none() }
     }
 
@@ -43,14 +60,17 @@ impl FileMode {
             return target.clone();
         }
         self.known = if self.is_new { self.known.or(is_protected.then_some(PRIVATE)) } else { target.current_mode().or(self.known) };
-        if let Some((record, mode)) = self.record.as_ref().zip(self.known).filter(|(record, mode)| saved(record) != Some(*mode)) {
-            let dir = guarded::create_dir_all(record.parent().unwrap_or(Path::new(".")));
-            if let Err(error) = dir.and_then(|()| new_file::write(record, format!("{mode:o}").as_bytes(), PRIVATE)) {
-                warn(format_args!("cannot write {}: {error}; make the agent's dir writable", record.display()));
-                self.record = None;
-            }
+        if let Some((record, mode)) = self.record.as_ref().zip(self.known).filter(|(record, mode)| saved(record) != Some(*mode))
+            && !save(record, &format!("{mode:o}"))
+        {
+            self.record = None;
         }
         Target { mode: self.known.filter(|_| self.is_new), new_mode: self.known, ..target.clone() }
+    }
+
+    /// See [`note_fallback`].
+    pub(crate) fn note_fallback(&self, target: &Target) {
+        note_fallback(target, self.record.as_deref().filter(|_| target.mode.is_none()));
     }
 
     /// Records that the file has the content of the main template.
@@ -80,6 +100,8 @@ mod tests {
             ("secret", 0o600, false),
             ("fallback secret", 0o600, false),
             ("fallback public", 0o644, false),
+            ("fallback start secret", 0o600, false),
+            ("fallback start public start secret", 0o644, true),
             ("secret remove start fallback", 0o600, false),
             ("public secret", 0o644, true),
             ("public remove start secret", 0o644, true),
@@ -93,6 +115,9 @@ mod tests {
                 if step == "start" {
                     mode = load();
                     continue;
+                }
+                if step == "fallback" {
+                    mode.note_fallback(&target);
                 }
                 mode.prepare(&target, step == "secret").install((step != "remove").then_some(step.as_bytes()), &|| false).unwrap();
                 if ["public", "secret"].contains(&step) {

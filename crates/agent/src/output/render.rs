@@ -237,6 +237,9 @@ impl<'a> Renderer<'a> {
                     if let (Some(file), None) = (&file, &failed) {
                         file.publish(&[]);
                     }
+                    if is_stale && content.is_some() {
+                        mode.note_fallback(&target);
+                    }
                     let result = target.install(content.as_deref(), &is_over);
                     self.note_mode(render, &mut mode, !is_stale && matches!(result, Ok(_) | Err(RenderError::Reload(_))));
                     match (&mut file, &result) {

@@ -65,10 +65,13 @@ impl StaleFile {
         Some(Self { path, mode, check: check.map(|check| check.0), reload: reload.map(|reload| reload.0), timeout, fallback, mode_record })
     }
 
+    /// Returns the target, which the caller is about to replace.
     fn target(&self) -> Target {
         let [check, reload] = [&self.check, &self.reload].map(|words| words.clone().map(Program));
         let new_mode = self.mode_record.as_deref().and_then(file_mode::saved);
-        Target { path: self.path.clone(), mode: self.mode, new_mode, check, reload, timeout: self.timeout }
+        let target = Target { path: self.path.clone(), mode: self.mode, new_mode, check, reload, timeout: self.timeout };
+        file_mode::note_fallback(&target, self.mode_record.as_deref().filter(|_| self.fallback.is_some()));
+        target
     }
 
     pub(crate) fn save_fallback(&self, content: &[u8]) -> Result<(), String> {

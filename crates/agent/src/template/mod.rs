@@ -24,6 +24,7 @@ use serde_json::{Value as Json, json};
 use crate::records::Term;
 use crate::records::snapshot::{Entry, Key, Part, Replaced, Snapshot, Want, Wants, parent_of};
 use crate::records::view::View;
+use crate::system::log::foreign;
 use crate::system::process::{Group, own_program};
 use protocol::{EngineLine, NOT_READ, RoleQuery, TemplateJob, ZnodeRead, unknown};
 
@@ -124,7 +125,9 @@ impl Template {
         let mut last = self.last.lock();
         let kept = last.take().filter(|last| last.job == job && last.inputs.iter().all(|input| scope.is_unchanged(input)));
         let result = kept.map_or_else(|| scope.evaluate(), Ok).and_then(|rendering| last.insert(rendering).result.clone());
-        (result, scope.reads)
+        // An error names a path or a role, which the template may have built from protected data.
+        let is_protected = scope.reads.is_protected;
+        (result.map_err(|why| if is_protected { foreign(&why) } else { why }), scope.reads)
     }
 }
 
