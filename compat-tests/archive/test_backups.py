@@ -5,6 +5,7 @@ import random
 import shutil
 import signal
 import threading
+import time
 import urllib.parse
 
 import pytest
@@ -111,6 +112,7 @@ def test_backups_in_a_bucket_are_kept_verified_and_restored(site):
     assert site.paths() == paths[2:] and not site.bucket.names(paths[0])
     assert max(map(len, site.bucket.objects.values())) < 9_000_000, "a large file is stored in parts"
     assert json.loads(site.run("backup", "verify", "--json", "--max-age", "1h", TARGET))["verified"]
+    time.sleep(1)  # A backup is dated in whole seconds.
     assert "--max-age" in json.loads(site.run("backup", "verify", "--json", "--max-age", "0", TARGET, code=1))["error"]
 
     restored = Server("paddock", site.tools.folder / "drill", {"preAllocSize": "64"})
@@ -177,6 +179,34 @@ def test_a_bucket_keeps_the_last_backup_before_a_wipe(site):
         site.create(f"/new{number}")
         newest = site.back_up("--keep", "1")["path"]
         assert site.paths() == [before, newest]
+
+
+def test_simultaneous_backups_are_no_lost_writes(site):
+    is_waiting, may_read = threading.Event(), threading.Event()
+
+    def stall(_method, name):
+        if not name and not is_waiting.is_set():
+            listing = site.bucket.listing({})
+            is_waiting.set()
+            may_read.wait(SECONDS)
+            return listing
+        return None
+
+    # The job that starts first reads the server last.
+    site.bucket.intercept = stall
+    job = servers.launch([stage.paddock_binary(), *site.command("--keep", "1")], site.tools.folder, site.tools.folder / "job.log",
+                         env=site.tools.variables)
+    assert is_waiting.wait(SECONDS)
+    behind = site.back_up("--keep", "1")
+    site.create("/w/later")
+    may_read.set()
+    assert job.wait(SECONDS) == 0
+    first, second = site.listed()["backups"]
+    assert first["path"] == behind["path"] and first["sequence"] > second["sequence"]
+    assert site.restored_znodes(TARGET) == behind["znodes"] + 1
+    site.create("/w/latest")
+    newest = site.back_up("--keep", "1")["path"]
+    assert site.paths() == [newest]
 
 
 def test_a_local_backup_that_was_copied_into_the_bucket_is_usable(site):

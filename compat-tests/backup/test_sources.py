@@ -3,6 +3,7 @@ import json
 import pathlib
 import shutil
 import subprocess
+import time
 
 import pytest
 from testkit import HOST, Ensemble, Server, Writer, admin_settings, released_debug, run_paddock, stage, sync, url, zk
@@ -109,6 +110,8 @@ def test_the_backup_of_a_stopped_member_displaces_no_other(tmp_path, kind):
     assert backups(directory) == {complete, *stale}
     assert chosen(directory) == complete
     accepted = back_up(directory, "--config", stopped.config_path, "--keep", 1, "--accept-stale")
+    time.sleep(1)  # A backup is dated in whole seconds.
+    assert f"{complete}, was taken at" in run_paddock("backup", "verify", directory, "--max-age", 0, code=1).stderr
     assert backups(directory) == {complete, accepted}
     stopped.start()
     assert {back_up(directory, "--config", stopped.config_path, "--keep", 1)} == backups(directory)

@@ -106,7 +106,7 @@ pub(super) enum BackupCommand {
     Verify {
         #[command(flatten)]
         place: BackupLocation,
-        /// Also fails if the newest backup of a server or ensemble is older than this, such as 26h.
+        /// Also fails if the newest usable backup of a server or ensemble is older than this, such as 26h.
         #[arg(long, value_name = "TIME", value_parser = duration::parse)]
         max_age: Option<Duration>,
     },

@@ -64,6 +64,18 @@ pub(crate) fn choose(repository: &Repository, moment: Moment) -> Result<BackupCh
     Ok(BackupChoice { backup, zxid, source_end, notes })
 }
 
+/// The backup whose date shows how recent a restore from the `backups` of one source is. That is the backup which the restore reads, unless
+/// it was rejected: the files of a stopped member are no newer for being copied again, so only the backups before it count.
+pub(super) fn newest_trusted(mut backups: &[StoredBackup]) -> Result<Option<&StoredBackup>> {
+    while let Some((index, _)) = best(backups, Moment::End)? {
+        if !backups[index].manifest.is_rejected {
+            return Ok(Some(&backups[index]));
+        }
+        backups = &backups[..index];
+    }
+    Ok(None)
+}
+
 /// Fails if a backup that shares `location` with an archive is newer than that archive's `end`, as after the archiver has stopped.
 pub(crate) fn check_none_after(location: &Path, end: TxnStamp) -> Result<()> {
     // An archive must remain restorable with permissions for its own objects only.

@@ -145,7 +145,22 @@ pub(super) fn in_order(mut backups: Vec<ListedBackup>) -> Vec<ListedBackup> {
         // The length orders the numbered backups of one second.
         (overtaken.unwrap_or(own.sequence), overtaken.map(|_| own.sequence), backup.path.as_os_str().len(), backup.path.clone())
     });
+    order_concurrent(&mut backups);
     backups
+}
+
+/// Sorts backups that ran at the same time by their zxids. The job that started first may have read its source last, and the falling zxids
+/// would look like lost writes. No backup moves ahead of one that it is known to follow, so a real drop in zxids remains visible.
+fn order_concurrent(backups: &mut [ListedBackup]) {
+    for index in 1..backups.len() {
+        let Ok(StoredBackup { manifest: own, .. }) = &backups[index].stored else { continue };
+        let concurrent = backups[..index].iter().enumerate().rev().map_while(|(position, other)| {
+            let other = &other.stored.as_ref().ok()?.manifest;
+            own.is_concurrent_with(other).then_some((position, other.last))
+        });
+        let first_ahead = concurrent.filter(|(_, last)| *last > own.last).map(|(position, _)| position).min();
+        backups[first_ahead.unwrap_or(index)..=index].rotate_right(1);
+    }
 }
 
 /// The parent directory of `backup`, if `paddock backup` manages it.

@@ -39,6 +39,8 @@ pub(crate) const NAME: &str = "backup.json";
 const FORMAT: i64 = 1;
 /// Bytes read at once.
 const CHUNK_BYTES: usize = 1 << 20;
+/// Backups whose dates are at most this far apart may have run at the same time, on hosts whose clocks differ.
+const OVERLAP_MARGIN_MS: i64 = 60_000;
 
 /// A member's `acceptedEpoch` and `currentEpoch`. A standalone server has neither.
 #[derive(Clone, Copy, Debug, Default)]
@@ -119,7 +121,7 @@ pub(crate) struct Manifest {
     /// Orders the backups of a directory (`BackupTarget::next_sequence`). Versions up to 0.7.0 write none.
     #[serde(default)]
     pub(crate) sequence: Option<i64>,
-    /// Versions up to 0.9.0 neither write nor read this field and the next three.
+    /// Versions up to 0.9.0 neither write nor read this field and the next five.
     #[serde(default)]
     pub(super) origin: Option<SourceNames>,
     #[serde(default)]
@@ -127,8 +129,14 @@ pub(crate) struct Manifest {
     /// Whether the source is a member that was not confirmed to be in sync with a leader.
     #[serde(default)]
     pub(super) may_lack_writes: bool,
+    /// Whether the source is a stopped member, and the operator has not passed `--accept-stale`.
+    #[serde(default)]
+    pub(super) is_rejected: bool,
     #[serde(default)]
     is_fuzzy: Option<bool>,
+    /// The sequence numbers of the backups that were complete before this one began, and whose dates are too close to show that.
+    #[serde(default)]
+    predecessors: Option<Vec<i64>>,
     pub(super) files: Vec<FileEntry>,
 }
 
@@ -155,7 +163,9 @@ impl Manifest {
             origin: None,
             series: None,
             may_lack_writes: false,
+            is_rejected: false,
             is_fuzzy: None,
+            predecessors: None,
             files: entries(partial.path())?,
         })
     }
@@ -163,6 +173,27 @@ impl Manifest {
     pub(super) fn set_completeness(&mut self, completeness: Completeness) {
         self.may_lack_writes = matches!(completeness, Completeness::Unverified | Completeness::Stopped);
         self.is_fuzzy = Some(completeness == Completeness::Fuzzy);
+    }
+
+    /// Records which backups existed before the source was read.
+    pub(super) fn set_predecessors<'a>(&mut self, existing: impl Iterator<Item = &'a Self>) {
+        self.predecessors = Some(existing.filter(|other| self.may_overlap(other)).filter_map(|other| other.sequence).collect());
+    }
+
+    /// Whether both backups ran at the same time, so that their sequence numbers do not show which one read its source first.
+    pub(super) fn is_concurrent_with(&self, other: &Self) -> bool {
+        let has_missed = |one: &Self, other: &Self| {
+            one.predecessors.as_ref().zip(other.sequence).is_some_and(|(predecessors, sequence)| !predecessors.contains(&sequence))
+        };
+        has_missed(self, other) && has_missed(other, self) && self.may_overlap(other)
+    }
+
+    fn may_overlap(&self, other: &Self) -> bool {
+        let starts_before_end = |one: &Self, other: &Self| {
+            let dates = one.started_ms().zip(times::parse(&other.finished));
+            dates.is_some_and(|(started_ms, finished_ms)| started_ms.saturating_sub(finished_ms) <= OVERLAP_MARGIN_MS)
+        };
+        starts_before_end(self, other) && starts_before_end(other, self)
     }
 
     /// Whether the snapshot may include its last txns only in part. For versions up to 0.9.0, only the text of the source shows that.

@@ -140,12 +140,13 @@ fn take(arguments: &Arguments) -> Result<(BackupReport, ExitCode)> {
     manifest.set_completeness(origin.completeness);
     console::status("comparing with the earlier backups");
     let is_stopped = origin.completeness == Completeness::Stopped;
+    let is_rejected = is_stopped && !arguments.accept_stale;
+    manifest.is_rejected = is_rejected;
     let new = StoredBackup::local(partial.path(), manifest);
     let (manifest, note) = console::identity::as_caller(|| identify(new, origin.names, is_stopped, &target.existing));
     origin.notes.extend(note);
     let new = StoredBackup::local(&dir.write(|| partial.finish(&manifest, started_ms))?, manifest.clone());
     let path = console::identity::as_caller(|| target.publish(&new))?;
-    let is_rejected = is_stopped && !arguments.accept_stale;
     origin.notes.extend(is_rejected.then(|| stopped_member_note(&path)));
     let pruning = arguments.keep.filter(|_| !is_rejected).map(|count| console::identity::as_caller(|| target.keep(count, new)));
     let Pruning { removed, notes } = pruning.transpose().map_err(|error| keep_failure(&path, &error))?.unwrap_or_default();
@@ -171,11 +172,13 @@ fn stopped_member_note(backup: &Path) -> String {
     )
 }
 
-/// Completes the manifest of a `new` backup with its source. Also returns a note if that source is new to a directory with other backups.
+/// Completes the manifest of a `new` backup with its source and predecessors. Also returns a note if that source is new to a directory
+/// with other backups.
 fn identify(new: StoredBackup, names: SourceNames, is_stopped: bool, existing: &Repository) -> (Manifest, Option<String>) {
     let mut backups = existing.readable();
     let series = series::join(&new, &names, is_stopped, &backups);
     let mut manifest = new.manifest;
+    manifest.set_predecessors(backups.iter().map(|backup| &backup.manifest));
     manifest.series = Some(series);
     manifest.origin = Some(names);
     backups.push(StoredBackup::local(&new.path, manifest.clone()));

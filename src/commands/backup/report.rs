@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::choice::newest_trusted;
 use super::large_snapshot::summarize;
 use super::repository::Repository;
 use super::series::by_source;
@@ -77,8 +78,10 @@ pub(super) fn verify(location: &Path, max_age: Option<Duration>, now_ms: i64) ->
         return Err(BackupError::new(format!("{path} holds no backup. Check the location, and the job that runs `paddock backup`")));
     }
     let mut problems: Vec<_> = problems.into_iter().map(|(_, why)| why).collect();
-    for newest in by_source(repository.readable()).iter().filter_map(|source| source.last()) {
-        problems.extend(max_age.and_then(|max_age| age_problem(newest, max_age, now_ms)));
+    if let Some(max_age) = max_age {
+        for source in by_source(repository.readable()) {
+            problems.extend(source_age_problem(&source, max_age, now_ms)?);
+        }
     }
     if !problems.is_empty() {
         return Err(BackupError::new(format!("{} failed verification:\n{}", repository.path.display(), problems.join("\n"))));
@@ -96,11 +99,22 @@ fn check(backup: &StoredBackup) -> Result<()> {
     if backup.manifest.is_of(&found) { Ok(()) } else { Err(wrong(found.to_string())) }
 }
 
-/// Explains why the `newest` backup of a source is not known to be younger than `max_age`.
+/// Explains why a restore from the backups of one `source` may lack writes that are older than `max_age`.
+fn source_age_problem(source: &[StoredBackup], max_age: Duration, now_ms: i64) -> Result<Option<String>> {
+    const STALE: &str = "from a member that was stopped or behind, and may lack acknowledged writes. Back up a running member";
+    let Some(newest) = source.last() else { return Ok(None) };
+    Ok(match newest_trusted(source)? {
+        None => Some(format!("every backup of {} is {STALE}", newest.manifest.describe_source())),
+        Some(trusted) if trusted.path == newest.path => age_problem(trusted, max_age, now_ms),
+        Some(trusted) => age_problem(trusted, max_age, now_ms).map(|why| format!("{why}. Each later backup is {STALE}")),
+    })
+}
+
+/// Explains why the `newest` usable backup of a source is not known to be younger than `max_age`.
 fn age_problem(newest: &StoredBackup, max_age: Duration, now_ms: i64) -> Option<String> {
     let manifest = &newest.manifest;
-    let subject =
-        format!("the newest backup of {}, {}, was taken at {}", manifest.describe_source(), newest.path.display(), manifest.started);
+    let source = manifest.describe_source();
+    let subject = format!("the newest usable backup of {source}, {}, was taken at {}", newest.path.display(), manifest.started);
     match age_ms(newest, now_ms).filter(|age_ms| *age_ms >= -CLOCK_SKEW_MS_MAX) {
         None => Some(format!("{subject}, which is not in the past. Check the clocks of this host and of the backup job")),
         Some(age_ms) if i128::from(age_ms) > max_age.as_millis().cast_signed() => Some(format!(

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -138,7 +139,7 @@ fn on_host(backup: PathBuf, host: &str) -> PathBuf {
 
 /// Changes a backup as if version 0.9.0 had written it.
 fn without_source(backup: PathBuf) -> PathBuf {
-    let is_new = |key: &str| ["origin", "series", "may_lack_writes", "is_fuzzy"].contains(&key);
+    let is_new = |key: &str| ["origin", "series", "may_lack_writes", "is_rejected", "is_fuzzy", "predecessors"].contains(&key);
     edit(&backup, |manifest| manifest.as_object_mut().expect("an object").retain(|key, _| !is_new(key)));
     backup
 }
@@ -233,6 +234,60 @@ fn a_member_that_lags_neither_hides_nor_preserves_the_backups_of_the_others() {
             assert_eq!(place.chosen().ok(), Some(complete));
         }
         assert_eq!(place.backups().len(), 2);
+    }
+}
+
+#[test]
+fn a_stale_backup_does_not_hide_a_missed_backup() {
+    let verify = |place: &Place| super::super::report::verify(&place.path("backups"), Some(Duration::from_hours(24)), times::now_ms());
+    // The stopped member is behind the last good backup, level with it, or ahead of it.
+    for writes in 0..3 {
+        let place = Place::new(0);
+        let mut member = Server::new(&place, "a", 3);
+        let mut stopped = member.copy("b");
+        member.create(1);
+        let good = member.back_up_as(THREE, 9);
+        if writes > 0 {
+            member.create(writes - 1);
+            stopped = member.copy("b");
+        }
+        stopped.configure(THREE);
+        stopped.back_up_with("--config @b.cfg");
+        assert!(verify(&place).is_ok(), "the good backup is recent");
+        edit(&good, |manifest| manifest["started"] = "2024-01-01T00:00:00Z".into());
+        assert_refused(verify(&place), &format!("{}, was taken at", good.display()));
+        stopped.back_up_as(THREE, 9);
+        assert_eq!(verify(&place).is_ok(), writes > 0, "--accept-stale counts unless a restore skips the backup");
+    }
+    let place = Place::new(0);
+    let stopped = Server::new(&place, "a", 3);
+    stopped.configure(THREE);
+    stopped.back_up_with("--config @a.cfg");
+    assert_refused(verify(&place), "every backup of");
+}
+
+#[test]
+fn only_backups_that_ran_at_the_same_time_are_ordered_by_zxid() {
+    for (is_concurrent, is_on_same_day) in [(true, true), (true, false), (false, true)] {
+        let place = Place::new(0);
+        let mut server = Server::new(&place, "a", 3);
+        let behind = server.copy("b");
+        server.create(1);
+        let first = server.copy("same").back_up(9);
+        let second = behind.copy("same").back_up(9);
+        if is_concurrent {
+            edit(&second, |manifest| manifest["predecessors"] = serde_json::json!([]));
+        }
+        if !is_on_same_day {
+            edit(&second, |manifest| manifest["started"] = "2999-01-01T00:00:00Z".into());
+        }
+        if is_concurrent && is_on_same_day {
+            assert_one_source(&place, &[second, first]);
+            server.create(1);
+            assert_one_source(&place, &[server.copy("same").back_up(1)]);
+        } else {
+            assert_one_source(&place, &[first, second]);
+        }
     }
 }
 
