@@ -1,4 +1,5 @@
 """`paddock member add` and `remove` beyond the chore of growing, and the reports of a partial list of client addresses."""
+import itertools
 import re
 import shlex
 import signal
@@ -90,3 +91,34 @@ def test_the_printed_steps_add_and_remove_a_server_without_reconfig(tmp_path):
         site.servers[removed].stop()
         assert voters(site) == [sid for sid in (1, 2, 3, 4) if sid != removed]
     writer.verify()
+
+
+@pytest.mark.parametrize("sizes", [(3, 2), pytest.param((3, 2, 1, 2, 3), marks=pytest.mark.long)], ids=["shrink", "shrink-and-grow"])
+def test_the_printed_steps_announce_an_interruption_if_there_are_too_few_voters(tmp_path, sizes):
+    site = Site(tmp_path, sizes[0], {"paddock.drainTimeMs": "200"}).start()
+    new_ids = itertools.count(sizes[0] + 1)
+
+    def named_in(steps, verb):
+        (step,) = [step for step in steps if step.startswith(f"{verb} these servers")]
+        return [site.servers[int(sid)] for sid in re.findall(r"\d+", step)]
+
+    for size in sizes[1:]:
+        run_paddock("cli", "--server", site.hosts(), "create", f"/before-{len(site.servers)}-to-{size}")
+        znodes = run_paddock("cli", "--server", site.hosts(), "ls", "/").stdout
+        change = ("add", site.line(next(new_ids))) if size > len(site.servers) else ("remove", min(site.servers))
+        plan = site.run("member", *change, "--json", code=1).json()
+        steps = plan["steps"]
+        assert "interrupts the service" in "".join(steps)
+        for server in named_in(steps, "Stop"):
+            server.stop()
+        for server in named_in(steps, "Start"):
+            set_lines(server, plan["server_lines"] if "myid" in plan else steps[0].splitlines()[1:])
+            server.launch()
+        if "myid" in plan:
+            site.prepare(plan["myid"], plan["server_lines"])
+        else:
+            del site.servers[plan["id"]]
+        site.start()
+        assert voters(site) == list(site.servers)
+        for server in site.servers.values():
+            assert run_paddock("cli", "--server", server.address, "ls", "/").stdout == znodes

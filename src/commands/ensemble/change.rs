@@ -41,7 +41,7 @@ pub(super) fn add(AddMember { line, timeout, options }: &AddMember) -> Result<Ex
     let setup = format!("write {id} into the file myid in dataDir, and put these lines into a copy of a member's zoo.cfg");
     if is_change && !can_reconfigure(&mut surveyor, &roster)? {
         let mut steps = vec![format!("On the new server, {setup}, in place of its server lines:\n{}", lines.join("\n"))];
-        steps.extend(steps_to_add(&roster, &new, options));
+        steps.extend(steps_to_add(&roster, &next, &new, options));
         return Ok(print_steps(options, json!({ "myid": id.0, "server_lines": lines }), &steps));
     }
     let is_new = !roster.members.servers.contains_key(&id);
@@ -90,7 +90,7 @@ pub(super) fn remove(OneMember { id, options }: &OneMember) -> Result<ExitCode, 
     require_quorum(&roster, &next, None)?;
     let json = json!({ "id": id.0, "server_lines": lines_of(&next) });
     if !can_reconfigure(&mut surveyor, &roster)? {
-        return Ok(print_steps(options, json, &steps_to_remove(&roster, id, options)));
+        return Ok(print_steps(options, json, &steps_to_remove(&roster, &next, id, options)));
     }
     commit(&mut surveyor, &roster, &next)?;
     warn_of_partial_list(&next);
@@ -205,28 +205,54 @@ fn explain_refusal(code: ErrorCode, next: &Members) -> String {
     }
 }
 
-fn steps_to_add(roster: &Roster, new: &Newcomer, options: &SharedOptions) -> Vec<String> {
+/// Whether a rolling restart can introduce the lines `next`. A restarted voter rejoins only if the other voters are a quorum of its new
+/// lines, and meanwhile the leader needs a quorum of the old ones. A server that is being removed counts only if it is in sync.
+fn can_roll(roster: &Roster, next: &Members) -> bool {
+    let mut serving = roster.in_sync();
+    serving.extend(next.servers.keys());
+    let can_stop = |&id| [&roster.members, next].into_iter().all(|lines| roster.lack_of_quorum(lines, &serving, Some(id)).is_none());
+    next.servers.keys().all(can_stop)
+}
+
+/// The steps that take the place of a rolling restart.
+fn stop_and_start(stopped: &str, started: &str) -> [String; 2] {
+    [
+        format!("Stop these servers: {stopped}. This interrupts the service, because there are too few voters for a rolling restart."),
+        format!("Start these servers again, without waiting for one to serve before you start the next: {started}."),
+    ]
+}
+
+fn steps_to_add(roster: &Roster, next: &Members, new: &Newcomer, options: &SharedOptions) -> Vec<String> {
     let line = line_of(new.id, &new.line);
     let others = joined(roster.members.servers.keys().copied().filter(|&id| id != new.id), ", ");
     let edit = format!("Put this line into the zoo.cfg of the other servers ({others}):\n{line}");
-    if roster.members.count(Role::Participant) == 1 && new.line.role == Role::Participant {
-        let restart = "Restart those servers. They serve no clients until the next step is done.".to_owned();
-        return vec![edit, restart, "Start the new server.".to_owned()];
+    let verb = if roster.members.servers.contains_key(&new.id) { "Restart" } else { "Start" };
+    if can_roll(roster, next) {
+        return vec![format!("{verb} the new server."), edit, restart_step(roster, Some(&new.client.to_string()), new.id, options)];
     }
-    let start = if roster.members.servers.contains_key(&new.id) { "Restart" } else { "Start" };
-    vec![format!("{start} the new server."), edit, restart_step(roster, Some(&new.client.to_string()), new.id, options)]
+    let [stop, start] = stop_and_start(&others, &others);
+    vec![edit, stop, start, format!("{verb} the new server. The service resumes as soon as a quorum runs.")]
 }
 
-fn steps_to_remove(roster: &Roster, id: ServerId, options: &SharedOptions) -> Vec<String> {
-    let next = without(&roster.members, id);
+fn steps_to_remove(roster: &Roster, next: &Members, id: ServerId, options: &SharedOptions) -> Vec<String> {
+    let others = joined(next.servers.keys().copied(), ", ");
+    let mut lines = lines_of(next);
+    if next.count(Role::Participant) == 1 {
+        lines.push("standaloneEnabled=false".to_owned());
+    }
+    let edit = format!("Replace the server lines in the zoo.cfg of the other servers ({others}) with:\n{}", lines.join("\n"));
+    let disconnect = format!("Take server {id} out of the clients' connection strings");
+    if !can_roll(roster, next) {
+        let [stop, start] = stop_and_start(&joined(roster.members.servers.keys().copied(), ", "), &others);
+        return vec![edit, stop, format!("{start} The service then resumes."), format!("{disconnect}, and do not start it again.")];
+    }
     let mut steps = Vec::new();
     if roster.leader == Some(id) {
         steps.push(format!("Move the leadership away from server {id}: run `paddock transfer-leader` on its host, or restart it."));
     }
-    let others = joined(next.servers.keys().copied(), ", ");
-    steps.push(format!("Replace the server lines in the zoo.cfg of the other servers ({others}) with:\n{}", lines_of(&next).join("\n")));
+    steps.push(edit);
     steps.push(restart_step(roster, None, id, options));
-    steps.push(format!("Take server {id} out of the clients' connection strings, and stop it. Stopping it earlier can cost the quorum."));
+    steps.push(format!("{disconnect}, and stop it. Stopping it earlier can cost the quorum."));
     steps
 }
 
@@ -251,7 +277,7 @@ fn print_steps(options: &SharedOptions, mut json: serde_json::Value, steps: &[St
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixtures::{down, lines, roster, serving};
+    use super::super::fixtures::{down, lines, lines_for, roster, serving};
     use super::*;
 
     #[test]
@@ -267,6 +293,17 @@ mod tests {
         ] {
             let roster = roster(roles);
             assert_eq!(require_quorum(&roster, &without(&roster.members, ServerId(id)), None).is_ok(), is_allowed, "{roles} {id}");
+        }
+    }
+
+    #[test]
+    fn a_rolling_restart_needs_a_spare_voter_under_the_old_and_the_new_lines() {
+        for (roles, expected) in [("FL", false), ("FFL", false), ("OFL", false), ("DFFL", false), ("FFFL", true), ("DFFFL", true)] {
+            let roster = roster(roles);
+            assert_eq!(can_roll(&roster, &without(&roster.members, ServerId(1))), expected, "{roles}");
+        }
+        for (roles, expected) in [("L", false), ("FL", false), ("FFL", true)] {
+            assert_eq!(can_roll(&roster(roles), &lines_for(&format!("{roles}F"))), expected, "{roles}");
         }
     }
 
