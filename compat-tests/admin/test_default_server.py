@@ -66,10 +66,28 @@ def test_a_client_port_leads_only_to_its_own_admin_server(rig):
     *others, owner = sorted(members, key=lambda member: "Started AdminServer" in member.log_text())
     reload = ["reload", "--auth", "digest:super:s", "--server"]
     assert str(owner.config_path) in run(*reload, owner.address).stdout
-    assert "--admin-server" in run(*reload, f"{owner.address},{others[0].address}", code=1).stderr
-    assert owner.log_text().count("configuration reloaded") == 1
+    partial = run(*reload, f"{others[0].address},{owner.address}", "--json", code=1)
+    missing, reloaded = json.loads(partial.stdout)["servers"]
+    assert missing["server"] == others[0].address
+    assert "--admin-server" in missing["error"]
+    assert reloaded["error"] is None
+    assert owner.log_text().count("configuration reloaded") == 2
     run("top", "--server", f"{others[0].address},{owner.address}")
 
     assert f"Client port found: {owner.port}." in run("status", "--admin-server", HOST).stdout
     run("cli", "create", "/a", PADDOCK_ADMIN_SERVER=HOST)
     run("status", "--live", code=1, PADDOCK_ADMIN_SERVER=HOST)
+
+    # The file of one member never takes the place of another member that a variable names.
+    file = {"PADDOCK_CONFIG": str(others[0].config_path), "PADDOCK_AUTH": "digest:super:s"}
+    assert str(owner.config_path) in run("reload", PADDOCK_SERVER=owner.address, **file).stdout
+    assert f"Client port found: {owner.port}." in run("status", PADDOCK_ADMIN_SERVER=HOST, **file).stdout
+    for command in ("reload", "scrub", "top", "sessions"):
+        assert "--admin-server" in run(command, code=1, PADDOCK_SERVER=others[1].address, **file).stderr, command
+    assert "configuration reloaded" not in others[0].log_text()
+    assert str(others[0].config_path) in run("reload", PADDOCK_SERVER=others[0].address, **file).stdout
+
+    owner.config_path.write_text("")
+    emptied = run("reload", owner.config_path, code=1).stderr
+    assert "dataDir" in emptied
+    assert "8080" not in emptied

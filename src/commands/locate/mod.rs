@@ -2,6 +2,7 @@
 //!
 //! `rule` chooses among these, and this module turns the choice into an address. `client::target` adds the transport and the credentials, and `explain` words the failures.
 
+mod each_server;
 mod failure;
 pub(super) mod feed_members;
 mod local;
@@ -17,6 +18,7 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
+pub(crate) use self::each_server::{EachServer, MissingServer};
 pub(crate) use self::failure::{AdminFailure, ON_THE_HOST, explain};
 pub(crate) use self::local::{LocalPorts, bound_host, client_port, local_socket};
 pub(crate) use self::options::ServerArguments;

@@ -17,7 +17,7 @@ use crate::client::words::{self, Answer};
 use crate::config::{Examined, HttpSettings, Member};
 
 const NAME_A_CLIENT_PORT: &str = "Give its client port with --server, or its zoo.cfg with --config";
-const NAME_AN_ADMIN_SERVER: &str = "Give its AdminServer with --admin-server, or run the command on its host with --config";
+pub(super) const NAME_AN_ADMIN_SERVER: &str = "Give its AdminServer with --admin-server, or run the command on its host with --config";
 
 /// Asks all servers at once, so that the unreachable ones cost one timeout together.
 fn in_parallel<S: Sync, T: Send>(servers: &[S], ask: impl Fn(&S) -> T + Sync) -> Vec<T> {
@@ -52,8 +52,13 @@ fn members_at(admin: &Address) -> Vec<MemberIdentity> {
     ask::<ServerIdentity>(admin, "identity", PROBE_LIMIT).map(|identity| identity.members).unwrap_or_default()
 }
 
-/// The AdminServer URLs of the servers at `hosts`. They must be listed in the variable, or use the default port.
+/// The AdminServer URLs of the servers at `hosts`.
 pub(super) fn admin_servers(hosts: &[Host], session: &SessionArguments, needs_each: bool) -> Result<Vec<String>, LocateError> {
+    found(admin_server_of_each(hosts, session), needs_each, NAME_AN_ADMIN_SERVER)
+}
+
+/// For each of `hosts`, its AdminServer URL or why it has none. The URL must be listed in the variable, or use the default port.
+pub(super) fn admin_server_of_each(hosts: &[Host], session: &SessionArguments) -> Vec<Result<String, String>> {
     const PORT: u16 = HttpSettings::DEFAULT_PORT;
     let ids = in_parallel(hosts, |host| instance_at(host, session));
     let identify = |url: &String| Some((members_at(&named_address(url, session).ok()?).into_iter().next()?.instance_id?, url.clone()));
@@ -72,7 +77,7 @@ pub(super) fn admin_servers(hosts: &[Host], session: &SessionArguments, needs_ea
         let url = known.iter().find(|(other, _)| *other == id).map(|(_, url)| url.clone());
         url.ok_or_else(|| format!("this command needs an AdminServer, and the server at {host} has none that answers on port {PORT}"))
     };
-    found(hosts.iter().zip(ids).map(url_of).collect(), needs_each, NAME_AN_ADMIN_SERVER)
+    hosts.iter().zip(ids).map(url_of).collect()
 }
 
 /// For each of the AdminServers `urls`, the client ports of all members, beginning with its own server.

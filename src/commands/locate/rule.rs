@@ -2,7 +2,7 @@
 //! the package's `zoo.cfg`.
 //!
 //! The result is an option that the command can read itself, and that `main` inserts into the command line. Nothing here searches for
-//! servers, and a file that the command line does not name never overrides the ensemble in a variable.
+//! servers, and a file that the command line does not name never overrides the ensemble or the member in a variable.
 
 use std::ffi::OsString;
 use std::net::TcpStream;
@@ -146,8 +146,7 @@ impl<'a> ServerSearch<'a> {
         if self.is_named() {
             return None;
         }
-        let named = std::env::var_os(CONFIG_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
-        if let Some(path) = named.filter(|path| self.agrees_with_variables(path)) {
+        if let Some(path) = file_in_variable().filter(|path| self.agrees_with_variables(path)) {
             return Some(ImpliedFile { path, is_from_variable: true });
         }
         let uses_default_port = || match self.need {
@@ -159,7 +158,26 @@ impl<'a> ServerSearch<'a> {
             .then_some(ImpliedFile { path, is_from_variable: false })
     }
 
-    /// Whether `file` belongs to the ensemble of the variable for the other kind of port, if that variable is set.
+    /// Whether the result depends on which member is asked. A health check always concerns the local server.
+    fn concerns_one_member(&self) -> bool {
+        match self.need {
+            ServerNeed::EachClientPort => !self.is_health_check(),
+            ServerNeed::EachAdminServer => true,
+            _ => matches!(self.name.as_str(), "top" | "sessions"),
+        }
+    }
+
+    fn is_health_check(&self) -> bool {
+        self.is_typed("live") || self.is_typed("no_version")
+    }
+
+    /// Whether the default port is ruled out. A variable for an address that outranks `PADDOCK_CONFIG` also outranks that port.
+    fn skips_default_port(&self) -> bool {
+        self.concerns_one_member() && file_in_variable().is_some()
+    }
+
+    /// Whether `file` can stand in for the variable for the other kind of port, if that variable is set. The file must belong to the same
+    /// ensemble, or to the same server if the member matters.
     fn agrees_with_variables(&self, file: &Path) -> bool {
         let clients = variable(SERVER_VARIABLE);
         let urls = variable(ADMIN_VARIABLE);
@@ -170,11 +188,21 @@ impl<'a> ServerSearch<'a> {
         let tls = &self.session.connect.tls;
         let own = [false, true].map(|wants_tls| local::LocalPorts::of(&examined.config).choose(wants_tls).map(|(host, _)| host));
         if let Some(clients) = clients {
-            let members = [false, true].into_iter().flat_map(|wants_tls| other_port::members_in(&examined, wants_tls));
-            let on_any_address = own.iter().flatten().filter(|host| host.name == "localhost").map(|host| (ANY_HOST.to_owned(), host.port));
-            let known: Vec<_> =
-                members.chain(own.iter().flatten().cloned()).map(|host| (host.name, host.port)).chain(on_any_address).collect();
-            return servers::parse(&clients).is_ok_and(|(hosts, _)| same_ensemble::has_any(&known, &hosts));
+            let Ok((hosts, _)) = servers::parse(&clients) else { return false };
+            let mut known: Vec<_> = own.iter().flatten().map(|host| (host.name.clone(), host.port)).collect();
+            known.extend(own.iter().flatten().filter(|host| host.name == "localhost").map(|host| (ANY_HOST.to_owned(), host.port)));
+            if self.need == ServerNeed::EachAdminServer {
+                return hosts.chunks(1).all(|host| same_ensemble::has_any(&known, host));
+            }
+            if !self.concerns_one_member() {
+                let members = [false, true].into_iter().flat_map(|wants_tls| other_port::members_in(&examined, wants_tls));
+                known.extend(members.map(|host| (host.name, host.port)));
+            }
+            return same_ensemble::has_any(&known, &hosts);
+        }
+        // An AdminServer reports its own client port, so the file is not needed.
+        if self.concerns_one_member() {
+            return false;
         }
         let hosts = Vec::from_iter(own[usize::from(tls.is_on())].clone());
         let addresses: Vec<_> =
@@ -224,10 +252,11 @@ impl<'a> ServerSearch<'a> {
             return self.own_client_ports(&urls).map(Some);
         }
         // A health check must ask the local server, and nothing else.
-        if self.is_named() || self.is_typed("live") || self.is_typed("no_version") {
+        if self.is_named() || self.is_health_check() {
             return Ok(None);
         }
         match variable(ADMIN_VARIABLE) {
+            Some(urls) if self.skips_default_port() => self.own_client_ports(&urls).map(Some),
             Some(urls) if !is_open(servers::DEFAULT_PORT) => Ok(self.own_client_ports(&urls).ok()),
             _ => check_default_client_port(tls).map(|()| None),
         }
@@ -263,12 +292,12 @@ impl<'a> ServerSearch<'a> {
         self.check_credentials()?;
         match self.servers() {
             Some(_) if self.other_source().is_some() => Err(LocateError::Arguments("--server cannot be used with --from".to_owned())),
-            Some(text) if self.admin_servers().is_none() => self.admin_option(&text).map(Some),
+            Some(text) if self.admin_servers().is_none() => self.admin_option(&text),
             _ if self.is_named() => Ok(None),
-            _ => match (variable(SERVER_VARIABLE), self.has_default_admin_port()) {
-                (Some(text), true) if !is_open(HttpSettings::DEFAULT_PORT) => Ok(self.admin_option(&text).ok()),
+            _ => match (variable(SERVER_VARIABLE), self.has_default_admin_port() && !self.skips_default_port()) {
+                (Some(text), true) if !is_open(HttpSettings::DEFAULT_PORT) => Ok(self.admin_option(&text).unwrap_or_default()),
                 (_, true) => Ok(None),
-                (Some(text), false) => self.admin_option(&text).map(Some),
+                (Some(text), false) => self.admin_option(&text),
                 (None, false) => Err(not_named()),
             },
         }
@@ -285,13 +314,17 @@ impl<'a> ServerSearch<'a> {
         Ok(())
     }
 
-    fn admin_option(&self, connect_string: &str) -> Result<String, LocateError> {
+    fn admin_option(&self, connect_string: &str) -> Result<Option<String>, LocateError> {
         let (hosts, chroot) = servers::parse(connect_string).map_err(|error| LocateError::Arguments(error.to_string()))?;
         if !chroot.is_empty() && self.servers().is_some() {
             return Err(LocateError::Arguments("--server takes no chroot here: give full paths".to_owned()));
         }
+        // This command reports a missing server among its results, so it finds its servers with `EachServer`.
+        if self.name == "reload" {
+            return Ok(None);
+        }
         let urls = other_port::admin_servers(&hosts, &self.session, self.need == ServerNeed::EachAdminServer)?;
-        Ok(format!("--admin-server={}", urls.join(",")))
+        Ok(Some(format!("--admin-server={}", urls.join(","))))
     }
 
     /// Derives the source of history from the servers to write to, or the reverse.
@@ -300,12 +333,16 @@ impl<'a> ServerSearch<'a> {
         let urls = self.admin_servers().or_else(|| variable(ADMIN_VARIABLE));
         match (clients, urls) {
             _ if self.file().is_some() => Ok(None),
-            (Some(text), None) if self.other_source().is_none() => self.admin_option(&text).map(Some),
+            (Some(text), None) if self.other_source().is_none() => self.admin_option(&text),
             (Some(_), _) => Ok(None),
             (None, Some(urls)) => self.own_client_ports(&urls).map(Some),
             (None, None) => Err(not_named()),
         }
     }
+}
+
+fn file_in_variable() -> Option<PathBuf> {
+    std::env::var_os(CONFIG_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
 fn server_option(hosts: &[Host]) -> String {

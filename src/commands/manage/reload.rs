@@ -12,7 +12,7 @@ use super::top::printable;
 use crate::admin::documents::reload::{CertificateState, KeyChange, ReloadReport};
 use crate::admin::top::printable_json;
 use crate::client::admin_server::Address;
-use crate::commands::locate::{AdminArguments, ZooCfg};
+use crate::commands::locate::{EachServer, MissingServer, ZooCfg};
 use crate::{config, console};
 
 const EXAMPLES: &str = "\
@@ -36,22 +36,24 @@ pub struct Reload {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    admin: AdminArguments,
+    servers: EachServer,
 }
 
 impl Reload {
     /// Reloads each server. A failure does not stop the others, because a reload interrupts no server.
     pub fn run(&self) -> ExitCode {
-        let addresses = match self.admin.addresses(self.config.path()) {
+        let addresses = match self.servers.addresses(self.config.path()) {
             Ok(addresses) => addresses,
             Err(error) => return error.report(),
         };
         let mut status = ExitCode::SUCCESS;
         let mut text = String::new();
         let mut servers = Vec::new();
-        for address in &addresses {
-            let origin = address.origin();
-            let (report, error) = self.reload(address);
+        for address in addresses {
+            let (origin, (report, error)) = match address {
+                Ok(address) => (address.origin(), self.reload(&address)),
+                Err(MissingServer { host, why }) => (host.to_string(), (None, Some(why))),
+            };
             if let Some(why) = &error {
                 status = console::fail(console::characters::json_escaped(why, true), ExitCode::FAILURE);
             }
