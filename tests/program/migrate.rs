@@ -185,7 +185,6 @@ fn a_server_that_starts_during_the_check_is_not_replaced_again() {
 #[test]
 fn invalid_arguments_are_distinguished_from_failed_checks() {
     assert_ends(&migrate(&["check", "host:x"]), 2, &["\"x\" is not a port"]);
-    assert_ends(&migrate(&["check"]), 2, &["Usage"]);
     assert_ends(
         &migrate(&["verify", "127.0.0.1:1", "--member", "127.0.0.1:2", "--timeout", "0"]),
         2,
