@@ -1,5 +1,4 @@
 """The scheduled backups and the archiver of a deployment. Their retention is so short that it expires after each incident."""
-import json
 import re
 import shutil
 import time
@@ -72,8 +71,7 @@ class BackupJobs:
             if copies.find(missing, backup):
                 missing -= self.drill(backup)[1]
         if missing:
-            output = site.succeed("archive", "list", "--json", site.archive)
-            for line in json.JSONDecoder().raw_decode(output, output.index("{"))[0]["lines"]:
+            for line in site.report("lines", "archive", "list", site.archive):
                 missing -= self.drill(site.archive, "--to-zxid", line["last_zxid"])[1]
                 # Several timelines can have that zxid.
                 if missing and line["to"]:

@@ -85,6 +85,15 @@ class Deployment:
         assert done.returncode == 0, f"`paddock {arguments[0]}` fails: {done.stdout}"
         return done.stdout
 
+    def report(self, key, *arguments):
+        """A field of the command's JSON result. The output also has the messages on standard error, which are JSON too."""
+        rest = self.succeed(*arguments, "--json")
+        while True:
+            document, end = json.JSONDecoder().raw_decode(rest, rest.index("{"))
+            if key in document:
+                return document[key]
+            rest = rest[end:]
+
     def expect_message(self, is_present, complaint):
         if not is_present:
             self.log(f"MISSING MESSAGE: {complaint}")
@@ -232,9 +241,8 @@ class Deployment:
 
     def back_up(self, *options, machine=None):
         machine = machine or wait_for(self.leader, "a leader", SECONDS)
-        output = self.succeed("backup", "--config", machine.config_path, "--json", *options, self.backups)
-        report, _ = json.JSONDecoder().raw_decode(output, output.index("{"))
-        return Source(self.backups / report["path"], (), self.state)
+        path = self.report("path", "backup", "--config", machine.config_path, *options, self.backups)
+        return Source(self.backups / path, (), self.state)
 
     def foreign_backup(self):
         """A backup of another ensemble, with higher zxids than this ensemble has."""
