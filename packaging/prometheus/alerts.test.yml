@@ -334,7 +334,7 @@ tests:
             exp_annotations:
               summary: bad repaired corrupt data at least three times within the last hour.
               description: Replace the disk or the host. After five repairs within an hour, further corruption stops the server.
-              runbook: docs/operating/self-repair.md#replace-a-failed-disk-or-server
+              runbook: docs/operating/disaster-recovery.md#replace-a-failed-disk-or-server
   - interval: 1m
     input_series:
       - {series: 'paddock_scrub_findings_total{job="zk",instance="bad"}', values: '0x14 1x15'}

@@ -245,7 +245,7 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} repaired corrupt data at least three times within the last hour.'
           description: Replace the disk or the host. After five repairs within an hour, further corruption stops the server.
-          runbook: docs/operating/self-repair.md#replace-a-failed-disk-or-server
+          runbook: docs/operating/disaster-recovery.md#replace-a-failed-disk-or-server
       - alert: PaddockScrubFindings
         expr: 'increase(paddock_scrub_findings_total[1d]) > 0'
         labels: {severity: warning}

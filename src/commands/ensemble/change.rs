@@ -103,7 +103,7 @@ fn require_lines(roster: &Roster) -> Result<(), String> {
     if roster.has_lines() {
         return Ok(());
     } else if roster.replies.values().any(ServerReply::is_standalone) {
-        return Err("this server is standalone. Follow \"Grow from one server\" in docs/operating/ensemble.md".to_owned());
+        return Err("this server is standalone. Follow \"Grow from one server\" in docs/operating/members.md".to_owned());
     }
     Err("ZooKeeper 3.4 does not report its members, so give a member's zoo.cfg with --config".to_owned())
 }

@@ -15,7 +15,7 @@ EXAMPLES
   One subtree, while the ensemble runs (docs/operating/deleted.md):
     paddock restore --config /etc/paddock/zoo.cfg --path /app --to-time \"10 minutes ago\"       from the log of this member
     paddock restore /var/backups/zookeeper --server zk1:2181 --path /app --into /app.old
-  All data (docs/operating/backup.md):
+  All data (docs/operating/disaster-recovery.md):
     paddock restore /var/backups/zookeeper --config /etc/paddock/zoo.cfg                       the newest backup in the directory
     paddock restore /var/backups/zookeeper --data-dir data --to-time 2026-12-21T09:30:00Z
 

@@ -59,6 +59,6 @@ impl RestoreIntent {
                  that no majority has"
             ),
         };
-        format!("this server is one of {member_count} members: {advice}: see docs/operating/backup.md")
+        format!("this server is one of {member_count} members: {advice}: see docs/operating/disaster-recovery.md")
     }
 }

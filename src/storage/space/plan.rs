@@ -361,7 +361,7 @@ impl<'a> Planner<'a> {
                 true => "It rejoins by itself once you delete other or quarantined files, or enlarge the volume",
                 false => {
                     "It cannot fit the ensemble's data beside its own files. Enlarge the volume, or delete znodes and then follow \
-                     \"Replace a failed disk or server\" in docs/operating/self-repair.md"
+                     \"Replace a failed disk or server\" in docs/operating/disaster-recovery.md"
                 }
             };
             return Some(format!("{volume} is full: it has {sizes}. This member is out of service. {advice}"));

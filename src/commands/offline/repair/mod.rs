@@ -294,7 +294,7 @@ fn refusal(arguments: &RepairArguments, is_lossy: bool, report: &mut RepairRepor
     })
 }
 
-/// Moves everything away but the epochs, so that the member gets its data from the leader (docs/operating/backup.md).
+/// Moves everything away but the epochs, so that the member gets its data from the leader (docs/operating/self-repair.md).
 fn refetch(
     fs: &dyn FileSystem,
     arguments: &RepairArguments,
