@@ -25,7 +25,9 @@ import servers
 import stage
 from members import Ensemble, wait_for
 
-ETCD_VERSION = "3.4.16"
+ETCD_MODULE = measure.HERE / "etcd_server"
+ETCD_PACKAGE = "go.etcd.io/etcd/server/v3"
+ETCD_VERSION = re.findall(rf"{ETCD_PACKAGE} v(\S+)", (ETCD_MODULE / "go.mod").read_text())[0]
 LIMITS = {"tickTime": "2000", "initLimit": "10", "syncLimit": "5"}
 START_SECONDS = 120
 
@@ -154,13 +156,12 @@ class Keeper(Store):
 
 @functools.cache
 def etcd_programs() -> tuple[pathlib.Path, str]:
-    """The server from conda-forge, and the load generator."""
-    def install(folder: pathlib.Path) -> None:
-        stage.need("micromamba")
-        installs.install("micromamba", "create", "-y", "-p", folder, "-c", "conda-forge", "--no-deps", f"etcd={ETCD_VERSION}")
+    """The server and the load generator. The first build of the server takes minutes."""
+    def build(folder: pathlib.Path) -> None:
+        installs.install("go", "build", "-C", ETCD_MODULE, "-o", folder / "etcd", ETCD_PACKAGE, **languages.go_environment())
 
     (generator,), _ = languages.go(measure.HERE / "etcd_load", "etcd_load")
-    return installs.cached(f"etcd-{ETCD_VERSION}", install) / "bin/etcd", generator
+    return installs.cached(f"etcd-server-{ETCD_VERSION}", build) / "etcd", generator
 
 
 class Etcd(Store):
