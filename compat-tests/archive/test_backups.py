@@ -6,54 +6,15 @@ import shutil
 import signal
 import threading
 import time
-import urllib.parse
 
 import pytest
 from testkit import Server, servers, stage, wait_for, zk
+from testkit.object_stores.mock import Bucket, error
 
 from .harness import QUICKLY, SECONDS, Archiver, now_ms, standalone
-from .test_clouds import error, gateway
 
 pytestmark = pytest.mark.isolated
 TARGET = "s3://bucket/zk"
-
-
-class Bucket:
-    """`intercept(method, name)` may return an answer in place of the store's."""
-
-    def __init__(self):
-        self.objects, self.intercept = {}, lambda *_: None
-        self.variables = {"AWS_ENDPOINT_URL": f"http://{gateway(self.route)}", "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test"}
-
-    def route(self, method, path, headers, body):
-        url = urllib.parse.urlsplit(path)
-        name = urllib.parse.unquote(url.path).removeprefix("/bucket").lstrip("/")
-        if answer := self.intercept(method, name):
-            return answer
-        if not name:
-            return self.listing(dict(urllib.parse.parse_qsl(url.query)))
-        if method == "PUT":
-            if name in self.objects and "if-none-match" in map(str.lower, headers):
-                return error(412, "PreconditionFailed")
-            self.objects[name] = body
-        elif method == "DELETE":
-            self.objects.pop(name, None)
-        elif name not in self.objects:
-            return error(404, "NoSuchKey")
-        return 200, {"ETag": '"1"', "Last-Modified": "Thu, 01 Jan 2026 00:00:00 GMT"}, self.objects[name] if method == "GET" else b""
-
-    def listing(self, query):
-        prefix = query.get("prefix", "")
-        sizes = {name: len(content) for name, content in sorted(self.objects.copy().items()) if name.startswith(prefix)}
-        deep = {name for name in sizes if "delimiter" in query and "/" in name[len(prefix):]}
-        dirs = sorted({name[:name.index("/", len(prefix)) + 1] for name in deep})
-        row = "<Contents><Key>{}</Key><Size>{}</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
-        rows = [row.format(name, size) for name, size in sizes.items() if name not in deep]
-        rows += [f"<CommonPrefixes><Prefix>{name}</Prefix></CommonPrefixes>" for name in dirs]
-        return 200, {}, f"<ListBucketResult>{''.join(rows)}</ListBucketResult>".encode()
-
-    def names(self, backup):
-        return [name for name in self.objects if name.startswith(backup.removeprefix("s3://bucket/") + "/")]
 
 
 class Site:

@@ -4,7 +4,6 @@ import email.utils
 import hashlib
 import hmac
 import http.client
-import http.server
 import json
 import os
 import pathlib
@@ -12,21 +11,18 @@ import secrets
 import shutil
 import socket
 import subprocess
-import threading
 import time
 import urllib.parse
-from collections.abc import Callable
 
 import pytest
 from testkit import certificates, debian, servers, stage, wait_for
 from testkit.object_stores import installs
+from testkit.object_stores.mock import Answer, error, gateway
 
 from .harness import QUICKLY, SECONDS, Archiver, Writes, assert_exact, ensemble, get, milliseconds, moment, now_ms, standalone
 
 BUCKET = "archives"
 SLOW_DOWN_SECONDS = 30
-Answer = tuple[int, dict[str, str], bytes]
-Route = Callable[[str, str, dict[str, str], bytes], Answer]
 
 
 def start(command: list[str | pathlib.Path], folder: pathlib.Path, port: int, **variables: str) -> None:
@@ -49,35 +45,6 @@ def exchange(link: http.client.HTTPConnection, method: str, path: str, headers: 
         return answer.status, dict(answer.getheaders()), answer.read()
     finally:
         link.close()
-
-
-def gateway(route: Route) -> str:
-    """Serves HTTP with a function, and returns its host and port."""
-
-    class Handler(http.server.BaseHTTPRequestHandler):
-        protocol_version = "HTTP/1.1"
-        disable_nagle_algorithm = True
-
-        def answer(self) -> None:
-            body = self.rfile.read(int(self.headers.get("content-length", 0)))
-            status, headers, content = route(self.command, self.path, dict(self.headers), body)
-            self.send_response_only(status)
-            for name, value in headers.items():
-                if name.lower() not in {"content-length", "transfer-encoding", "connection"}:
-                    self.send_header(name, value)
-            self.send_header("Content-Length", str(len(content)))
-            self.end_headers()
-            self.wfile.write(content)
-
-        do_GET = do_PUT = do_DELETE = answer
-
-    server = http.server.ThreadingHTTPServer((servers.HOST, servers.free_port()), Handler)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    return f"{servers.HOST}:{server.server_port}"
-
-
-def error(status: int, code: str) -> Answer:
-    return status, {}, f"<Error><Code>{code}</Code></Error>".encode()
 
 
 def round_trip(folder: pathlib.Path, target: str | pathlib.Path, variables: dict[str, str]) -> Archiver:
