@@ -160,6 +160,10 @@ bench: ## criterion microbenchmarks; select with BENCH="--bench tree look-up"
 side-by-side: build ## compares with ZooKeeper and etcd, and updates docs/performance.md; 30 minutes; SIDE_BY_SIDE=--help
 	benches/side-by-side $(SIDE_BY_SIDE)
 
+.PHONY: side-by-side-features
+side-by-side-features: programs ## CPU time of the commands, the HTTP API and more; updates docs/performance.md; 5 minutes; SIDE_BY_SIDE=--help
+	benches/features $(SIDE_BY_SIDE)
+
 side-by-side-tls: build ## compares a standalone server with ZooKeeper over mutual TLS; SIDE_BY_SIDE=--help
 	benches/tls $(SIDE_BY_SIDE)
 
