@@ -2,7 +2,8 @@
 //!
 //! A quorum of the configured membership proves nothing if the data was written by other voters. A server therefore leads only if the
 //! recorded voters that do not support it are no quorum. Every recorded quorum then includes a supporter, so discovery sees each
-//! acknowledged txn. Unless the lines were edited, any configured quorum meets this condition.
+//! acknowledged txn. Unless the lines were edited, any configured quorum meets this condition. A recorded voter that the lines have made an
+//! observer can be a supporter too: it accepts the new epoch like a voter, and counts only if the leader has its whole log.
 
 use std::collections::BTreeSet;
 

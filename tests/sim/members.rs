@@ -38,7 +38,7 @@ fn parse(text: &[u8]) -> Option<Configuration> {
     Some(configuration(number(voters)?, number(observers)?, i64::from_str_radix(version, 16).ok()?))
 }
 
-fn configuration(voters: u64, observers: u64, version: i64) -> Configuration {
+pub(crate) fn configuration(voters: u64, observers: u64, version: i64) -> Configuration {
     let observers_set: BTreeSet<ServerId> = sids(observers).collect();
     let addresses = sids(voters | observers).map(|sid| (sid, sid.to_string())).collect();
     let text = text(voters, observers, version);

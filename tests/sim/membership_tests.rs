@@ -85,6 +85,32 @@ fn five_voters_shrink_to_three_once_all_three_run() {
 }
 
 #[test]
+fn voters_and_observers_swap_roles_only_if_the_observers_have_every_txn() {
+    let all = [0, 1, 2, 3, 4, 5];
+    for are_behind in [false, true] {
+        play(6, |world| {
+            world.has_observer_masters = false;
+            world.edit_lines(&all, &members::first(3, 3));
+            world.expect_writes(&all);
+            if are_behind {
+                world.edit_lines(&[3, 4, 5], &members::first(3, 3));
+                world.expect_writes(&[0, 1, 2]);
+            }
+            world.stop_workload();
+            world.pass(500);
+            world.edit_lines(&all, &members::configuration(0b11_1000, 0b111, 0));
+            world.after(1, Event::Workload);
+            if are_behind {
+                all.into_iter().for_each(|node| world.restart(node));
+                world.expect_no_leader();
+            } else {
+                world.expect_writes(&all);
+            }
+        });
+    }
+}
+
+#[test]
 fn three_voters_shrink_to_one_with_consent() {
     for is_running in [true, false] {
         play(3, |world| {

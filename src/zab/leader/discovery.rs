@@ -91,7 +91,7 @@ impl Leader {
             core.epoch_floor = core.epoch_floor.max(info.accepted_epoch);
             return Err(Reason::Superseded);
         }
-        if is_voter {
+        if is_voter || (core.membership.observes(sid) && discovery.is_recorded(sid)) {
             discovery.inform(sid, info.accepted_epoch, &core.membership);
         }
         self.had_quorum |= self.has_quorum(core);
@@ -130,6 +130,11 @@ impl Leader {
         let counts = counts && self.required_restore.is_none_or(|restore| handler.restore == Some(restore));
         let discovery = self.discovery.as_mut().expect("an elected leader discovers");
         let summary = current_epoch.filter(|_| counts).map(|current_epoch| HistorySummary { current_epoch, last_zxid });
+        // An observer whose log was truncated by a repair may have lost txns that it acknowledged as a voter.
+        let is_demoted = core.membership.observes(sid) && discovery.is_recorded(sid) && !handler.reports_loss;
+        if let Some(summary) = summary.filter(|_| is_demoted) {
+            discovery.promise_as_observer(sid, summary, &core.membership);
+        }
         // A voter that has just lost its weight can still support the leader. It cannot lead, so its newer history ends no leadership.
         let was_voter = core.membership.is_participant(sid) && discovery.is_recorded(sid);
         let summary = summary.filter(|summary| core.membership.counts(sid) || (was_voter && discovery.covers(summary)));

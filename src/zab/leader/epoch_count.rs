@@ -95,6 +95,17 @@ impl Discovery {
         theirs.last_zxid != UNINITIALIZED && *theirs <= self.summary
     }
 
+    /// Counts the ACKEPOCH of a recorded voter that is now an observer, which is in no quorum of `membership`.
+    ///
+    /// Its log must be a prefix of the leader's. Only an equal `currentEpoch` shows that, because the leader may have been an observer,
+    /// whose log can lack the txns that its epoch stands for. An empty server has no epoch, and so never counts.
+    pub(in crate::zab) fn promise_as_observer(&mut self, sid: ServerId, theirs: HistorySummary, membership: &Membership) {
+        let has_same_epoch = theirs.current_epoch == self.summary.current_epoch && theirs.current_epoch > Epoch(0);
+        if has_same_epoch && self.covers(&theirs) {
+            self.promise(sid, Some(theirs), membership);
+        }
+    }
+
     /// Counts an ACKEPOCH. `theirs` is `None` if the learner had already accepted this epoch: the learner proceeds, but does not count.
     pub(in crate::zab) fn promise(&mut self, sid: ServerId, theirs: Option<HistorySummary>, membership: &Membership) -> Promise {
         assert!(self.is_fixed, "an epoch is promised after it is fixed");

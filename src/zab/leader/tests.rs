@@ -6,9 +6,11 @@ use super::super::core::Core;
 use super::broadcast::COUNTER_MAX;
 use super::{Leader, LeaderPhase, Reason};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::output::RoleChange;
+use crate::zab::wire::message::Message;
 use crate::zab::{
-    CloseReason, Configuration, DiskOp, DurableState, Input, Introduction, LinkId, Membership, NetworkOp, Notification, Output, Packet,
-    QuorumVerifier, Recovered, ServerState, SessionPacket, SessionPacketKind, Settings, SyncId, Vote, Zab, fixture,
+    CloseReason, Configuration, DiskOp, DurableState, Input, Introduction, LinkId, Membership, MembershipRecord, NetworkOp, Notification,
+    Output, Packet, QuorumVerifier, Recovered, ServerState, SessionPacket, SessionPacketKind, Settings, SyncId, Vote, Zab, fixture,
 };
 
 const LINK: LinkId = LinkId(7);
@@ -89,6 +91,44 @@ fn leader_with(settings: Settings) -> Zab {
     }
     assert!(zab.can_propose(), "a quorum has adopted the epoch");
     zab
+}
+
+/// Servers 4 to 6 were the voters, and are now observers.
+#[test]
+fn a_former_voter_with_a_loss_record_does_not_support_the_leader() {
+    for has_loss in [false, true] {
+        let former = || (4..=6).map(ServerId);
+        let membership = Membership::new(Configuration { observers: former().collect(), ..fixture::voters(3) });
+        let configuration = Configuration::of(0, QuorumVerifier::majority(former()));
+        let record = MembershipRecord { own: ServerId(3), epoch: Epoch(1), configuration };
+        let durable = DurableState::new(Recovered { membership: Some(record), ..recovered() });
+        let mut zab = Zab::new(Settings { membership, ..settings() }, durable, 0, 0, &mut Vec::new());
+        let vote = Vote { leader: ServerId(3), zxid: zxid(1, 9), peer_epoch: Epoch(1) };
+        let notification = Notification { state: ServerState::Looking, vote, election_epoch: 1, version: 2, config: None };
+        let mut inputs = Vec::from([1, 2].map(|from| Input::Notification { from: ServerId(from), notification: notification.clone() }));
+        let observers = [(4, LinkId(104)), (5, LinkId(105))];
+        for (sid, link) in observers {
+            let info = Introduction {
+                accepted_epoch: Epoch(1),
+                sid: Some(ServerId(sid)),
+                config_version: 0,
+                is_paddock: true,
+                serves_observers: false,
+                reads_secure_ports: false,
+                reads_checksums: false,
+            };
+            inputs.extend([Input::LearnerConnected(link), Input::LearnerPacket(link, Packet::ObserverInfo(info))]);
+        }
+        inputs.extend(establishes().into_iter().take(4));
+        inputs.extend(has_loss.then(|| Input::LearnerPacket(LinkId(105), Message::Loss(zxid(1, 9)).packet(Epoch(2)))));
+        let promise = || Packet::AckEpoch { last_zxid: zxid(1, 9), current_epoch: Some(Epoch(1)) };
+        inputs.extend(observers.map(|(_, link)| Input::LearnerPacket(link, promise())));
+        let mut outputs = Vec::new();
+        for input in inputs {
+            zab.handle(input, 0, &mut outputs);
+        }
+        assert_eq!(outputs.iter().any(|output| matches!(output, Output::Role(RoleChange::Discovered { .. }))), !has_loss);
+    }
 }
 
 #[test]

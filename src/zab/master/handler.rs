@@ -87,6 +87,8 @@ pub(in crate::zab) struct LearnerHandler {
     pub(in crate::zab) keeps_connections: bool,
     /// The learner is a voter whose history a restore or repair has replaced or truncated.
     pub(in crate::zab) is_rolled_back: bool,
+    /// The learner, whether or not it is a voter, has a record of possible data loss.
+    pub(in crate::zab) reports_loss: bool,
     /// The learner's restored data, if it has not synchronized since the restore.
     pub(in crate::zab) restore: Option<TreeDigest>,
     /// The last proposal sent to the learner.

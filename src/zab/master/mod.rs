@@ -126,6 +126,9 @@ pub(super) trait LearnerMaster {
     fn compared(&mut self, link: LinkId, message: Message, core: &mut Core, outputs: &mut Vec<Output>) {
         let now_ms = self.now_ms();
         let starting_epoch = (!self.is_established()).then(|| self.epoch());
+        if let (Message::Loss(_), Some(handler)) = (message, self.learners().get_mut(&link)) {
+            handler.reports_loss = true;
+        }
         match (message, self.learners().get_mut(&link)) {
             // An established leader has a quorum without this learner, so the learner's loss is not the ensemble's.
             (Message::Loss(record), Some(handler)) if starting_epoch >= Some(record.epoch()) => {

@@ -85,6 +85,32 @@ fn larger_changes_need_enough_of_the_recorded_voters() {
     assert!(!change(3, 1, &[1, 2, 3]));
 }
 
+/// Servers 4 to 6 replace the voters 1 to 3, which become observers. Each observer is absent, or has one of these histories.
+#[test]
+fn former_voters_count_as_observers_only_if_the_leader_has_their_logs() {
+    let end = |epoch, last_zxid| HistorySummary { current_epoch: Epoch(epoch), last_zxid };
+    let own = end(2, Zxid::new(Epoch(2), 5));
+    let prefixes = [own, end(2, Zxid::new(Epoch(2), 4))];
+    let others =
+        [end(2, Zxid::new(Epoch(2), 6)), end(3, own.last_zxid), end(1, Zxid::new(Epoch(1), 9)), end(0, Zxid::ZERO), end(2, Zxid(-1))];
+    let cases = Vec::from_iter(prefixes.into_iter().chain(others).map(Some).chain([None]));
+    let voters = QuorumVerifier::majority((4..=6).map(ServerId));
+    let membership = Membership::new(Configuration { observers: (1..=3).map(ServerId).collect(), ..Configuration::of(0, voters) });
+    for case in 0..cases.len().pow(3) {
+        let observers = [0, 1, 2].map(|digit| cases[case / cases.len().pow(digit) % cases.len()]);
+        let mut discovery = Discovery::new(ServerId(4), Epoch(2), own, &membership, Some(majority(3)));
+        (1..=5).for_each(|sid| discovery.inform(ServerId(sid), Epoch(3), &membership));
+        discovery.promise(ServerId(4), Some(own), &membership);
+        for (sid, theirs) in (1..=3).zip(observers).filter_map(|(sid, theirs)| Some((ServerId(sid), theirs?))) {
+            discovery.promise_as_observer(sid, theirs, &membership);
+        }
+        assert!(!discovery.is_over, "observers are in no configured quorum: {observers:?}");
+        discovery.promise(ServerId(5), Some(own), &membership);
+        let count = observers.iter().flatten().filter(|theirs| prefixes.contains(theirs)).count();
+        assert_eq!(discovery.is_over, count >= 2, "{observers:?}");
+    }
+}
+
 #[test]
 fn a_later_epoch_or_reconfiguration_makes_the_record_obsolete() {
     let version = |epoch, counter| Configuration::of(Zxid::new(Epoch(epoch), counter).0, majority(3));
