@@ -45,9 +45,13 @@ def test_a_partial_list_of_client_addresses_is_a_warning_and_a_finding(tmp_path)
     def assert_finding(is_expected):
         assert ("[partial-client-addresses]" in run_paddock("status", "--config", site.servers[1].config_path).stdout) == is_expected
 
+    def assert_announced(server):
+        assert "Curator" in run_paddock("config", server.config_path).stderr
+
     assert f"connect only to {site.servers[3].address}." in run_paddock(*shell, "-add", full_lines[2]).stderr
     eventually(lambda: assert_finding(True))
     assert "Curator" in site.run("member", "list").stderr
+    eventually(lambda: assert_announced(site.servers[1]))
     assert not run_paddock(*shell, "-members", ",".join(full_lines)).stderr
     eventually(lambda: assert_finding(False))
 

@@ -91,6 +91,9 @@ def test_the_finding_gives_the_command_that_closes_an_existing_directory(folder)
         return re.search(r"`(chmod .*)` \[data-readable\]", run_paddock("status", "--config", server.config_path).stdout)
 
     with server:
+        for words in (("config",), ("migrate", "check", server.address, "--config")):
+            done = run_paddock(*words, server.config_path)
+            assert "chmod o-rwx" in done.stdout + done.stderr, done
         protect(server)
         assert exposed(folder), "an existing directory keeps its mode"
         subprocess.run(["sh", "-c", wait_for(command, "the finding")[1]], check=True)

@@ -27,6 +27,15 @@ def start_with(cluster, voters, observers=()):
     return members
 
 
+def check_config(server):
+    server.config_path.write_text(server.config_text())
+    return c.succeed(server, "config", server.config_path)
+
+
+def last_zxid(server):
+    return re.search("Zxid: (.*)", four_letter(server, "srvr"))[1]
+
+
 def consent(server):
     before = server.config_path.read_bytes()
     c.succeed(server, *shlex.split(re.search("`paddock (.*?)`", c.waiting_line(server))[1]))
@@ -95,8 +104,7 @@ def test_consent_covers_only_the_lines_that_it_named(tmp_path):
         first.config_path.write_text(first.config_text())
         c.succeed(first, "repair", "--config", first.config_path, "--accept-membership")
         use_lines(cluster, first, ())
-        first.config_path.write_text(first.config_text())
-        assert "--accept-membership" in c.succeed(first, "config", first.config_path)
+        assert "--accept-membership" in check_config(first)
         diagnosis = c.command(first, "repair", "--config", first.config_path)
         assert diagnosis.returncode == 1 and "--accept-membership" in diagnosis.stdout and "can start" not in diagnosis.stdout, diagnosis
         first.launch()
@@ -111,12 +119,37 @@ def test_renumbered_servers_serve_after_consent(tmp_path):
             server.settings |= {key.replace(".", ".1"): line for key, line in cluster.lines(server.sid).items()}
             use_lines(cluster, server, ())
             (server.data_dir / "myid").write_text(f"1{server.sid}\n")
+        assert "--accept-membership" in check_config(cluster.all[0])
         c.launch(*cluster.all)
         for server in cluster.all:
             wait_for(lambda server=server: "lists the voters 11, 12, 13" in c.waiting_line(server), "the reason for the wait", c.SECONDS)
         c.expect_no_service(*cluster.all, seconds=1)
         for server in cluster.all:
             c.succeed(server, "repair", "--config", server.config_path, "--accept-membership")
+        c.expect_values(written, *cluster.all)
+
+
+@pytest.mark.parametrize("are_behind", [False, True])
+def test_voters_and_observers_swap_roles_if_the_observers_have_every_write(tmp_path, are_behind):
+    with Cluster(tmp_path, kinds=["paddock"] * 4) as cluster:
+        start_with(cluster, (1, 2), observers=(3, 4))
+        voters, observers = cluster.all[:2], cluster.all[2:]
+        written = c.create(voters[0], c.values("early", 5))
+        wait_for(lambda: len({last_zxid(server) for server in cluster.all}) == 1, "equal histories", c.SECONDS)
+        if are_behind:
+            c.stop(*observers)
+            written |= c.create(voters[0], c.values("late", 5))
+        c.kill(*voters)
+        c.stop(*observers)
+        for server in cluster.all:
+            use_lines(cluster, server, (3, 4), observers=(1, 2))
+        assert "Start all listed servers" in check_config(observers[0])
+        c.launch(*cluster.all)
+        if are_behind:
+            wait_for(lambda: "may have newer writes" in c.waiting_line(observers[0]), "the reason for the wait", c.SECONDS)
+            c.expect_no_service(*cluster.all, seconds=3)
+            c.stop(*cluster.all)
+            start_with(cluster, (1, 2), observers=(3, 4))
         c.expect_values(written, *cluster.all)
 
 

@@ -75,6 +75,8 @@ fn a_server_starts_when_its_newest_log_is_back() {
     for (is_member, signal) in [(false, Signal::TERM), (false, Signal::KILL), (true, Signal::TERM), (true, Signal::KILL)] {
         let (mut server, log) = without_newest_log(is_member, "", signal);
         let name = log.display().to_string();
+        let checked = paddock(&["config", &server.path("zoo.cfg").display().to_string()]);
+        assert!(checked.status.code() == Some(2) && String::from_utf8_lossy(&checked.stderr).contains(&name), "{checked:?}");
         assert_refusal(&mut server, &name);
         // A supervisor restarts the server while the operator copies the file back.
         let bytes = fs::read(server.path("moved")).expect("readable");

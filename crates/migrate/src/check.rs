@@ -113,6 +113,9 @@ pub(crate) fn judge_admin_commands(survey: &Survey, plan: &Plan, http: Option<&c
     let release = newest_release(survey, plan).filter(|release| release.is_310_or_newer()).or(Way::new(survey, plan, plan.target).release);
     if plan.target == Target::Paddock && has_zookeeper {
         admin_commands_warnings(release, http).iter().for_each(|text| report.add(Level::Caution, "acl", text));
+    } else if let Some(note) = http.filter(|_| plan.target == Target::Paddock).and_then(config::HttpSettings::administrator_note) {
+        // The members may run a release of Paddock that needs no administrator.
+        report.add(Level::Caution, "acl", note);
     }
 }
 
@@ -219,6 +222,15 @@ mod tests {
             assert_eq!(report.to_string().contains("admin.restore.enabled=false"), warns, "{report}");
             assert!(report.is_go());
         }
+    }
+
+    #[test]
+    fn a_configuration_without_an_administrator_is_reported_after_the_migration_too() {
+        let mut survey = fixtures::survey();
+        survey.members.iter_mut().for_each(fixtures::replace);
+        let mut report = Report::default();
+        judge_admin_commands(&survey, &fixtures::plan(Target::Paddock), Some(&config::HttpSettings::default()), &mut report);
+        assert_has(&report, "paddock.admin.identities");
     }
 
     #[track_caller]

@@ -65,12 +65,21 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// `verify` stops after this many refused logins in a row. A single login can also fail because the server has lost its leader.
 const DENIALS_MAX: u32 = 3;
 
+/// The checks that need the server's code. They get the settings of the member that `--config` names.
+#[derive(Clone, Copy, Debug)]
+pub struct ServerChecks {
+    /// Examines the member's data files.
+    pub read_files: fn(&Config) -> DigestCharset,
+    /// Describes the findings that Paddock would report on the member, but that ZooKeeper ignores.
+    pub expected_findings: fn(&Config) -> Vec<String>,
+}
+
 /// Runs the action and prints its report. The exit status is 0 if it is safe to continue, 1 if not, and 2 for invalid arguments.
-/// `read_files` examines the data files of the member that `--config` names.
-pub fn run(action: &Action, read_files: fn(&Config) -> DigestCharset) -> ExitCode {
+#[must_use]
+pub fn run(action: &Action, checks: ServerChecks) -> ExitCode {
     let common = action.common();
     let report = Plan::new(common).and_then(|plan| match action {
-        Action::Check(_) => Ok(check_all(&plan, common, read_files)),
+        Action::Check(_) => Ok(check_all(&plan, common, checks)),
         Action::Verify { member, .. } => verify_one(&plan, common, member),
     });
     match report {
@@ -100,7 +109,7 @@ fn take_survey(plan: &Plan, common: &Common, timeout: Duration) -> Survey {
     survey
 }
 
-fn check_all(plan: &Plan, common: &Common, read_files: fn(&Config) -> DigestCharset) -> Report {
+fn check_all(plan: &Plan, common: &Common, checks: ServerChecks) -> Report {
     let survey = take_survey(plan, common, plan.timeout);
     let mut report = Report::default();
     check::judge(&survey, plan, &mut report);
@@ -116,8 +125,11 @@ fn check_all(plan: &Plan, common: &Common, read_files: fn(&Config) -> DigestChar
     match (plan.target, common.config.as_ref().zip(examined.as_ref())) {
         (Target::Paddock, Some((file, examined))) => {
             judge_member(&survey, plan, file, examined, &mut report);
+            for text in (checks.expected_findings)(&examined.config) {
+                report.add(Level::Caution, "zoo.cfg", text);
+            }
             if survey.leader().and_then(Member::release).is_some_and(|release| !release.lacks_digests()) {
-                charset::judge_files(&read_files(&examined.config), &mut report);
+                charset::judge_files(&(checks.read_files)(&examined.config), &mut report);
             }
         }
         (Target::Java, member) => judge_rollback(&survey, plan, member.map(|(file, examined)| (file.as_path(), examined)), &mut report),

@@ -6,7 +6,7 @@ pub(super) mod findings;
 mod limits;
 mod lists;
 pub(super) mod operations;
-mod readable_data;
+pub(super) mod readable_data;
 pub(super) mod reload;
 mod settings_mismatch;
 mod store_metrics;

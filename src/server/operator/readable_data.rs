@@ -27,12 +27,16 @@ impl ReadableData {
     /// Updates the finding. `is_protected` says whether the tree has protected znodes.
     pub(super) fn report(&mut self, storage: &StorageSettings, is_protected: bool) {
         self.0.retain(|dir, _| dir.exists());
-        let dirs = if is_protected { self.readable_dirs(storage) } else { Vec::new() };
-        let words = Vec::from_iter(dirs.iter().map(|dir| quoted(&dir.to_string_lossy()))).join(" ");
-        let text = format!(
-            "some znodes have ACLs, but every user of this host can read their values in the data files. Run `chmod o-rwx {words}`"
-        );
-        findings::set(Code::DataReadable, "", (!dirs.is_empty()).then_some(text));
+        let remedy = if is_protected { self.remedy(storage) } else { None };
+        let text = remedy
+            .map(|remedy| format!("some znodes have ACLs, but every user of this host can read their values in the data files. {remedy}"));
+        findings::set(Code::DataReadable, "", text);
+    }
+
+    /// Returns `None` if others can read no data file.
+    fn remedy(&mut self, storage: &StorageSettings) -> Option<String> {
+        let words = Vec::from_iter(self.readable_dirs(storage).iter().map(|dir| quoted(&dir.to_string_lossy())));
+        (!words.is_empty()).then(|| format!("Run `chmod o-rwx {}`", words.join(" ")))
     }
 
     /// The directories to close. `dataDir` itself is never among them, because `paddock status` reads the findings there.
@@ -61,6 +65,12 @@ impl ReadableData {
         let (is_readable, below) = self.0.entry(dir.to_owned()).or_default().get(&[dir], SystemTime::now(), list).unwrap_or_default();
         is_readable || (depth > 1 && below.iter().any(|dir| grants(dir, OTHERS_SEARCH) && self.has_readable_data(dir, depth - 1)))
     }
+}
+
+/// Announces the finding for a check that has not loaded the tree.
+pub(crate) fn readable_data_note(storage: &StorageSettings) -> Option<String> {
+    let remedy = ReadableData::default().remedy(storage)?;
+    Some(format!("every user of this host can read the data files, which raises a finding once an ACL protects any znode. {remedy}"))
 }
 
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
@@ -105,12 +115,14 @@ mod tests {
             let path = Vec::from_iter(file.ancestors().take_while(|path| *path != data_dir).chain([data_dir.as_path(), root.path()]));
             path.iter().for_each(|part| chmod(part, 0o755));
             assert_eq!(readable_dirs(&storage), std::slice::from_ref(&dir));
+            assert!(readable_data_note(&storage).is_some_and(|note| note.contains(&format!("chmod o-rwx {}", dir.display()))));
             for part in path {
                 chmod(part, 0o750);
                 assert!(readable_dirs(&storage).is_empty(), "{}", part.display());
                 chmod(part, 0o755);
             }
             chmod(&dir, 0o750);
+            assert_eq!(readable_data_note(&storage), None);
         }
     }
 }

@@ -122,6 +122,21 @@ fn has_other_voters(settings: &Config) -> bool {
     settings.ensemble.is_member && !join::is_only_voter(settings)
 }
 
+/// Whether the server does not start without a log file that has acknowledged txns.
+fn requires_log_files(settings: &Config) -> bool {
+    !has_other_voters(settings) && !has_accepted_loss(settings) && settings.storage.force_sync
+}
+
+/// Names the missing log file that would keep a stopped server from starting, without loading its tree. Ignores unreadable files.
+pub(crate) fn missing_log_file(settings: &Config) -> Option<StorageError> {
+    let storage = &settings.storage;
+    if !requires_log_files(settings) || storage.data_dir.join(directory::MARKER_NAME).exists() {
+        return None;
+    }
+    let snap_dir = storage.data_dir.join(directory::VERSION_DIR);
+    missing_log::predict(&RealFileSystem, &snap_dir, &storage.data_log_dir.join(directory::VERSION_DIR)).ok().flatten()
+}
+
 impl Recovery<'_> {
     fn salvage(&self) -> Salvage {
         let Data { fs, directories, settings: database, .. } = self.data;
@@ -132,8 +147,8 @@ impl Recovery<'_> {
     /// Fails if a log file with acknowledged txns is missing and no other voter can supply them. Must precede every change to the history,
     /// so that the file can still be put back.
     fn require_log_files(&self, readable: &Readable) -> Result<(), StorageError> {
-        let Data { fs, directories, settings: database, repairs, .. } = self.data;
-        if has_other_voters(self.settings) || has_accepted_loss(self.settings) || !database.log.force_sync {
+        let Data { fs, directories, repairs, .. } = self.data;
+        if !requires_log_files(self.settings) {
             return Ok(());
         }
         missing_log::find(fs.as_ref(), directories.log_dir(), readable.survey.last)?

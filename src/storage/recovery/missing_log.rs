@@ -9,8 +9,10 @@ use crate::ids::Zxid;
 use crate::storage::error::StorageError;
 use crate::storage::fs::FileSystem;
 use crate::storage::log::mark::{is_live_copy, lacks_named_log, read_stamped_mark};
+use crate::storage::log::reader::{LogReader, last_txn};
 use crate::storage::log::scanner::{read_txn, txn_time_ms};
-use crate::storage::names::log_name;
+use crate::storage::names::{list_logs, list_snapshots, log_name};
+use crate::storage::store_link::StoreLink;
 
 const NS_PER_MS: u64 = 1_000_000;
 
@@ -34,6 +36,26 @@ pub(crate) fn find(fs: &dyn FileSystem, log_dir: &Path, reached: Zxid) -> Result
     }
     let log = log_dir.join(log_name(if is_named { mark.log } else { reached.next() }));
     Ok(Some(StorageError::LogFileMissing { log, reached, needed: mark.last }))
+}
+
+/// Like [`find`] before a recovery, assuming that the remaining files are intact. Reads the log only if a file may be missing.
+///
+/// # Errors
+/// When a file exists but cannot be read.
+pub(crate) fn predict(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path) -> Result<Option<StorageError>, StorageError> {
+    let snapshot = list_snapshots(fs, snap_dir)?.first().map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
+    let mut reached = StoreLink::in_use(fs, snap_dir)?.map_or(snapshot, |link| link.durable.max(snapshot));
+    if find(fs, log_dir, reached)?.is_none() {
+        return Ok(None);
+    }
+    for (_, name) in list_logs(fs, log_dir)?.into_iter().rev() {
+        let last = last_txn(&mut LogReader::open(fs, &log_dir.join(name))?)?;
+        if last > Zxid::ZERO {
+            reached = reached.max(last);
+            break;
+        }
+    }
+    find(fs, log_dir, reached)
 }
 
 #[cfg(test)]
@@ -95,6 +117,17 @@ mod tests {
             fs::write(&log, &bytes).expect("writable");
             assert_eq!(recovered(dir.path()).expect("complete").0.last_zxid, Zxid(32));
         }
+    }
+
+    #[test]
+    fn a_missing_file_is_predicted_unless_a_snapshot_covers_it() {
+        let dir = server(true);
+        let predicted = || predict(&RealFileSystem, dir.path(), dir.path()).expect("readable");
+        assert!(predicted().is_none());
+        fs::remove_file(dir.path().join("log.4")).expect("writable");
+        assert!(matches!(predicted(), Some(StorageError::LogFileMissing { reached: Zxid(3), needed: Zxid(32), .. })));
+        write_snapshot(dir.path(), 32, Compression::None);
+        assert!(predicted().is_none());
     }
 
     /// A power failure can keep the modification time of `paddock.synced`, but lose the write that set it.

@@ -18,7 +18,8 @@ use crate::client::words::{self, Answer};
 use crate::commands::locate::{LocalPorts, client_port};
 use crate::config::{self, Config, Examined, Level, MemoryPlan, as_typed, check_nearby};
 use crate::console;
-use crate::server::{Credentials, membership_warning};
+use crate::findings::client_addresses;
+use crate::server::{Credentials, election_warning, missing_log_file, readable_data_note};
 
 /// zkServer.sh runs this check before each start, so an unresponsive KDC must not delay it for long.
 const KDC_TRIAL_LIMIT: Duration = Duration::from_secs(10);
@@ -165,14 +166,24 @@ fn check(examined: &Examined, file: &Path, arguments: &ShowSettings) -> bool {
     let has_its_data = || check_nearby(&examined.config.storage).map_err(bare_error).is_ok();
     let is_usable = examined.problems.is_empty() && has_its_data() && load().is_ok_and(passes);
     let compares = tries_certificates && !arguments.no_comparison;
-    let file = (is_usable && compares).then_some(file);
-    if let Some(warning) = file.and_then(|file| membership_warning(&examined.config, file)) {
+    if !is_usable || !compares {
+        return is_usable;
+    }
+    let settings = &examined.config;
+    for warning in election_warning(settings, file).into_iter().chain(client_addresses::partial_list(&settings.ensemble.members)) {
         console::message(format_args!("warning: {warning}"));
     }
-    if let Some(note) = examined.config.http.administrator_note().filter(|_| is_usable && compares) {
+    for note in settings.http.administrator_note().into_iter().chain(readable_data_note(&settings.storage)) {
         console::message(format_args!("note: {note}"));
     }
-    is_usable && (!compares || (passes_host_checks(&examined.config, arguments.strict_host) & passes_comparison(examined)))
+    has_its_log(settings) & passes_host_checks(settings, arguments.strict_host) & passes_comparison(examined)
+}
+
+fn has_its_log(settings: &Config) -> bool {
+    let is_stopped = local_findings::is_running(&settings.storage.data_dir) == Some(false);
+    let missing = if is_stopped { missing_log_file(settings) } else { None };
+    missing.iter().for_each(bare_error);
+    missing.is_none()
 }
 
 /// A running server holds the ports, so only its disk space is checked. It may be the ZooKeeper server or the release that this binary will

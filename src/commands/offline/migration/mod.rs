@@ -21,8 +21,10 @@ use super::printer::{Printer, json_line, one_line};
 use crate::commands::server_files::ServerFiles;
 use crate::config::{self, NetworkSettings};
 use crate::database::{self, DatabaseSettings, write_tree};
-use crate::migrate::{self, Release, Target};
+use crate::findings::client_addresses;
+use crate::migrate::{self, Release, ServerChecks, Target};
 use crate::proto::records::data::StatPersisted;
+use crate::server::readable_data_note;
 use crate::storage::rewrite::translate_log;
 use crate::storage::{
     Compression, Directories, EachStat, FileSystem, IoContext, MARK_NAME, RealFileSystem, RecoveryOptions, Sections, SnapshotName,
@@ -84,9 +86,13 @@ struct FilesArguments {
 /// Runs `paddock migrate`.
 pub fn run_migrate(arguments: &MigrateArguments) -> ExitCode {
     match &arguments.action {
-        MigrateAction::Ensemble(action) => migrate::run(action, digest_charset::find),
+        MigrateAction::Ensemble(action) => migrate::run(action, ServerChecks { read_files: digest_charset::find, expected_findings }),
         MigrateAction::Files(files) => super::run(true, |_, printer| adapt(files, printer)),
     }
+}
+
+fn expected_findings(settings: &config::Config) -> Vec<String> {
+    client_addresses::partial_list(&settings.ensemble.members).into_iter().chain(readable_data_note(&settings.storage)).collect()
 }
 
 fn adapt(arguments: &FilesArguments, printer: &mut Printer<'_>) -> Result<u8, ToolError> {

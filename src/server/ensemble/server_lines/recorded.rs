@@ -4,6 +4,7 @@
 //! change the data as if no other replica existed. Such a server is *isolated*: it loads its data as a member of the recorded ensemble,
 //! but connects to nobody. It restarts once an operator has consented.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::storage::directory::VERSION_DIR;
 use crate::storage::membership_file::{self, MembershipFile};
 use crate::storage::waiting_note::WaitingNote;
 use crate::storage::{FileSystem, RealFileSystem, epoch_file, inventory};
-use crate::zab::{self, MembershipRecord, MembershipWait, QuorumVerifier};
+use crate::zab::{self, Configuration, MembershipRecord, MembershipWait, QuorumVerifier};
 
 const POLL: Duration = Duration::from_millis(200);
 
@@ -51,6 +52,39 @@ pub(crate) fn startup_warning(settings: &Config, config_file: &Path) -> Option<S
     Some(advice(&wait, is_standalone, &quoted(&config_file.to_string_lossy())).line)
 }
 
+/// Says why a quorum of the configured voters would not be enough for the next election, or what [`startup_warning`] says.
+pub(crate) fn election_warning(settings: &Config, config_file: &Path) -> Option<String> {
+    let ensemble = &settings.ensemble;
+    // With reconfiguration, the log may override the lines.
+    if !ensemble.is_member || ensemble.reconfig_enabled || join::is_only_voter(settings) {
+        return startup_warning(settings, config_file);
+    }
+    let (lines, record) = read_current(settings).filter(|(lines, _)| lines.verifier.is_participant(join::server_id(settings)))?;
+    let recorded = &record.configuration.verifier;
+    let configured = &lines.verifier;
+    let voters = configured.participants();
+    if let Some(wait) = MembershipWait::of(recorded, configured, &(&voters | &lines.observers)) {
+        let note = advice(&wait, false, &quoted(&config_file.to_string_lossy()));
+        return Some(format!("unless a leader already runs with these lines, {}", note.line));
+    }
+    let mut sets = voters.iter().map(|&absent| &voters - &BTreeSet::from([absent])).chain([voters.clone()]);
+    sets.any(|supporters| configured.contains_quorum(&supporters) && recorded.has_quorum_without(&supporters)).then(|| {
+        format!(
+            "this server's data was written by {recorded}, but its configuration lists {configured}, so a quorum may not be enough for \
+             the next election. Start all listed servers with the same lines"
+        )
+    })
+}
+
+/// The configured lines, and the record unless it is obsolete.
+fn read_current(settings: &Config) -> Option<(Configuration, MembershipRecord)> {
+    let snap_dir = settings.storage.data_dir.join(VERSION_DIR);
+    let current_epoch = Epoch(epoch_file::read(&RealFileSystem, &snap_dir, epoch_file::CURRENT_EPOCH).ok().flatten().unwrap_or(0));
+    let lines = replica::configuration(&settings.ensemble.members, settings.ensemble.config_version);
+    let record = read(&RealFileSystem, &snap_dir).filter(|record| record.is_current(current_epoch, &lines))?;
+    Some((lines, record))
+}
+
 /// A server without other voters that must not serve.
 pub(in crate::server) struct IsolatedStart {
     wait: MembershipWait,
@@ -68,10 +102,7 @@ impl IsolatedStart {
         if !((is_standalone && has_myid) || is_sole_voter) {
             return None;
         }
-        let snap_dir = data_dir.join(VERSION_DIR);
-        let current_epoch = Epoch(epoch_file::read(&RealFileSystem, &snap_dir, epoch_file::CURRENT_EPOCH).ok().flatten().unwrap_or(0));
-        let lines = replica::configuration(&settings.ensemble.members, settings.ensemble.config_version);
-        let record = read(&RealFileSystem, &snap_dir).filter(|record| record.is_current(current_epoch, &lines))?;
+        let (lines, record) = read_current(settings)?;
         let own = if is_standalone { record.own } else { join::server_id(settings) };
         let configured = if is_standalone { QuorumVerifier::majority([own]) } else { lines.verifier };
         let wait = MembershipWait::of(&record.configuration.verifier, &configured, &[own].into())?;
@@ -112,9 +143,9 @@ pub(in crate::server::ensemble) fn advice(wait: &MembershipWait, is_standalone: 
     let start =
         if missing.is_empty() { String::new() } else { format!(", or start {} with the same lines", waiting::name_members(&missing)) };
     let text = format!(
-        "this server does not serve: its data belongs to an ensemble with {recorded}, but its configuration {now}. Without this server, {} \
-         could form a quorum, grant the same locks and have newer writes. Restore the server.N lines and restart{start}. If the change is \
-         intended, keep the removed servers stopped, and run `paddock repair --config {config_argument} \
+        "this server does not serve: its data belongs to an ensemble with {recorded}, but its configuration {now}. With the old lines, {} \
+         could form a quorum without this server and grant the same locks, and may have newer writes. Restore the server.N lines and \
+         restart{start}. If the change is intended, keep the removed servers stopped, and run `paddock repair --config {config_argument} \
          --accept-membership` on each remaining server.",
         waiting::name_members(&Vec::from_iter(absent.iter().copied()))
     );
