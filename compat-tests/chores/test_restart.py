@@ -3,6 +3,7 @@ import json
 import signal
 
 import pytest
+from testkit import run_paddock
 
 from .operator_site import Site, relaunch
 
@@ -81,6 +82,12 @@ def test_ctrl_c_starts_no_further_member_and_reports_the_state(site):
     assert [sid for sid, _ in finished.turns] == [OBSERVER, first]
     assert f"Restarted: server {OBSERVER}\nNot confirmed, and possibly down: server {first}\n" in finished.stdout
     assert f"--skip {OBSERVER}\n" in finished.stdout
+
+
+def test_a_protected_root_needs_no_credentials(tmp_path):
+    site = Site(tmp_path, 3, {"paddock.drainTimeMs": "200"}).start()
+    run_paddock("cli", "--server", site.hosts(), "--auth", "digest:root:password", "setAcl", "/", "auth::cdrwa")
+    assert len(site.restart(relaunch, "--timeout", "60s").turns) == 3
 
 
 def test_two_voters_need_consent(tmp_path):

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use paddock_client::session::SessionError;
+use paddock_proto::error_code::ErrorCode;
 
 use super::args::Target;
 use super::check::{describe, is};
@@ -34,7 +35,9 @@ impl MemberTest {
     pub fn run(&mut self, ports: &[SurveyedPort]) -> Result<(), String> {
         let SurveyedPort { host, transport } = ports.first().ok_or("no server was named")?;
         let mut survey = survey::take(ports, CATCH_UP_LIMIT);
-        let problem = survey::try_out(host, transport, CATCH_UP_LIMIT).err();
+        // A member that applies the ACL of `/` has read its tree. The operator may have restarted it already, so this must not fail.
+        let is_served = |error: &SessionError| matches!(error, SessionError::Refused { code: ErrorCode::NO_AUTH, .. });
+        let problem = survey::try_out(host, transport, CATCH_UP_LIMIT).err().filter(|error| !is_served(error));
         survey.compare(ports, 0);
         survey.counts = survey.counts.map(|new| new.or_difference_of(self.counts));
         self.counts = survey.counts;
@@ -112,7 +115,6 @@ fn judge_counts(survey: &Survey, Counts { index, outcome }: Counts, report: &mut
 mod tests {
     use super::super::fixtures;
     use super::*;
-    use paddock_proto::error_code::ErrorCode;
     use paddock_proto::ids::Zxid;
 
     fn judged(survey: &Survey, problem: Option<&SessionError>, target: Target) -> Report {
