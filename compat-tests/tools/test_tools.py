@@ -130,6 +130,15 @@ def test_restore_takes_the_time_that_log_print_shows(tmp_path):
         assert "/wanted" in paddock("snapshot", "print", *target.glob("version-2/snapshot.*"))
 
 
+def test_restore_refuses_a_time_without_a_zone_unless_the_machine_is_on_utc(tmp_path):
+    restore = ("restore", tmp_path, "--data-dir", tmp_path / "restored", "--to-time")
+    said = paddock(*restore, "2026-07-01 09:25", code=2, env={"TZ": "EST5"})
+    assert '"2026-07-01 09:25-05:00" for local time, or "2026-07-01 09:25Z" for UTC' in said, said
+    for moment, zone in (("2026-07-01 09:25-05:00", "EST5"), ("2026-07-01 09:25Z", "EST5"), ("2026-07-01 09:25", "UTC")):
+        said = paddock(*restore, moment, code=1, env={"TZ": zone})
+        assert "backup" in said and "time zone" not in said, said
+
+
 def test_restore_leaves_the_other_files_of_a_server_alone(tmp_path):
     data = tmp_path / "data"
     settings = {"audit.enable": "true", "paddock.audit.file": str(data / "trail.log"), "dataLogDir": str(data / "logs/txn")}

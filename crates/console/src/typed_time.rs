@@ -43,16 +43,15 @@ impl Times {
         found.or_else(|| self.day_and_clock(&lower, now_ms)).map_or_else(|| self.printed(&text), Ok)
     }
 
-    /// Returns a warning if `text` is a date and time without a zone, and this time zone differs from UTC at that time.
+    /// If `text` is a date and time without a zone, and this time zone differs from UTC at that time, says how to write either meaning.
     #[must_use]
-    pub fn zone_warning(&self, text: &str) -> Option<String> {
+    pub fn zone_advice(&self, text: &str) -> Option<String> {
         let (first_ms, _) = times::parse_span(text).filter(|_| !times::has_zone(text))?;
         let typed = TimeZone::UTC.to_datetime(Timestamp::from_millisecond(first_ms).ok()?);
         let local = typed.to_zoned_datetime(self.0.clone()).ok().filter(|local| local.offset() != Offset::UTC)?;
         let text = text.trim();
-        let here = self.own(first_ms);
         let offset = local.strftime("%:z");
-        Some(format!("{text} has no time zone and is read as UTC, which is {here} here. For local time write \"{text}{offset}\""))
+        Some(format!("Write \"{text}{offset}\" for local time, or \"{text}Z\" for UTC"))
     }
 
     /// Parses a day, a time of day or both, with an optional zone.
@@ -185,14 +184,11 @@ mod tests {
     }
 
     #[test]
-    fn a_full_time_without_a_zone_gets_a_warning_where_local_time_differs() {
-        let warning = zone(BERLIN).zone_warning("2026-07-01 09:25").expect("a warning");
-        assert!(warning.ends_with("which is 2026-07-01 11:25:00+02:00 here. For local time write \"2026-07-01 09:25+02:00\""), "{warning}");
-        assert_eq!(Times::utc().zone_warning("2026-07-01 09:25"), None);
-        assert_eq!(
-            ["2026-07-01 09:25Z", "09:25", "1h", "2026-07-01"].map(|text| zone(BERLIN).zone_warning(text)),
-            [None, None, None, None]
-        );
+    fn a_full_time_without_a_zone_gets_advice_where_local_time_differs() {
+        let advice = zone(BERLIN).zone_advice("2026-07-01 09:25").expect("advice");
+        assert_eq!(advice, "Write \"2026-07-01 09:25+02:00\" for local time, or \"2026-07-01 09:25Z\" for UTC");
+        assert_eq!(Times::utc().zone_advice("2026-07-01 09:25"), None);
+        assert_eq!(["2026-07-01 09:25Z", "09:25", "1h", "2026-07-01"].map(|text| zone(BERLIN).zone_advice(text)), [None, None, None, None]);
     }
 
     #[test]

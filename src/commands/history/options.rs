@@ -14,8 +14,16 @@ pub(crate) fn znode_path(text: &str) -> std::result::Result<String, &'static str
 pub(crate) fn time_option(option: &str, text: &str) -> Result<(i64, i64)> {
     let times = Times::local();
     let span = times.read(text, now_ms()).map_err(|why| BackupError::Arguments(format!("{option} {text}: {why}")))?;
-    if let Some(warning) = times.zone_warning(text) {
-        console::message(format_args!("paddock: warning: {option} {warning}"));
+    if let Some(advice) = times.zone_advice(text) {
+        console::message(format_args!("paddock: warning: {option} {text} has no time zone, and is read as UTC. {advice}"));
     }
     Ok(span)
+}
+
+/// Like [`time_option`], but fails instead of warning. A restore to the wrong hour would discard writes, or keep the mistake.
+pub(crate) fn unambiguous_time_option(option: &str, text: &str) -> Result<(i64, i64)> {
+    match Times::local().zone_advice(text) {
+        Some(advice) => Err(BackupError::Arguments(format!("{option} {text} has no time zone, and this machine is not on UTC. {advice}"))),
+        None => time_option(option, text),
+    }
 }

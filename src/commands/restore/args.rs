@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::subtree::SubtreeArguments;
 use crate::commands::backup::args::DataPaths;
-use crate::commands::history::options::time_option;
+use crate::commands::history::options::unambiguous_time_option;
 use crate::commands::outcome::{BackupError, Result};
 use crate::history::{Moment, parse_zxid};
 
@@ -50,8 +50,8 @@ pub struct RestoreArguments {
     /// Leaves out this transaction, and every one after it.
     #[arg(long, value_name = "ZXID", conflicts_with_all = ["to_time", "to_zxid"])]
     pub(crate) before_zxid: Option<String>,
-    /// Leaves out every transaction after this time: 2026-12-21T09:30:00Z, any time that Paddock prints, 09:25, or "10 minutes ago". Date
-    /// and time without a zone are UTC.
+    /// Leaves out every transaction after this time: 2026-12-21T09:30:00Z, any time that Paddock prints, 09:25, or "10 minutes ago". A date
+    /// with a time needs a zone, unless this machine is on UTC.
     #[arg(long, value_name = "TIME")]
     pub(crate) to_time: Option<String>,
     /// Lets clients resume the backup's sessions, and skips no epochs. This is safe only if the servers were stopped before the backup and
@@ -82,7 +82,7 @@ impl RestoreArguments {
         match (&self.to_zxid, &self.before_zxid, &self.to_time) {
             (Some(text), ..) => parse_zxid(text.trim()).map(Moment::Zxid).map_err(|why| wrong("--to-zxid", text, why)),
             (_, Some(text), _) => parse_zxid(text.trim()).map(Moment::Before).map_err(|why| wrong("--before-zxid", text, why)),
-            (.., Some(text)) => time_option("--to-time", text).map(|(_, last_ms)| Moment::Time(last_ms)),
+            (.., Some(text)) => unambiguous_time_option("--to-time", text).map(|(_, last_ms)| Moment::Time(last_ms)),
             (None, None, None) => Ok(Moment::End),
         }
     }
