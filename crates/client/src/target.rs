@@ -19,7 +19,7 @@ use paddock_tls::{ClientStores, Options, Store};
 
 use super::admin_server::Address;
 use super::connect_args::{ConnectArguments, SessionArguments};
-use super::sasl_args::missing_jaas;
+use super::sasl_args::{SaslArguments, missing_jaas};
 use super::servers::{self, Host};
 use super::session::{self, Session};
 use super::tls_args::TlsArguments;
@@ -85,7 +85,7 @@ pub enum Usage<'a> {
 pub fn transport(connect: &ConnectArguments, hosts: &[Host], local: Option<&LocalServer>, usage: Usage<'_>) -> Result<Transport, String> {
     let local = local.or(OF_PROCESS.get());
     let flags = if let Usage::Shell(properties, _) = usage { properties.clone() } else { client_properties() };
-    let mut transport = encryption(&connect.tls, hosts, local, usage, &flags)?;
+    let mut transport = encryption(connect, hosts, local, usage, &flags)?;
     transport.aliases = local.map(|local| local.names.as_slice().into()).unwrap_or_default();
     if let Some(file) = missing_jaas(&flags).filter(|_| !matches!(usage, Usage::Words)) {
         console::message(format_args!("paddock: warning: ignoring the JAAS file in the JVM flags: {} does not exist", file.display()));
@@ -102,12 +102,13 @@ pub fn transport(connect: &ConnectArguments, hosts: &[Host], local: Option<&Loca
 }
 
 fn encryption(
-    tls: &TlsArguments,
+    connect: &ConnectArguments,
     hosts: &[Host],
     local: Option<&LocalServer>,
     usage: Usage<'_>,
     flags: &Properties,
 ) -> Result<Transport, String> {
+    let tls = &connect.tls;
     let is_inherited = !tls.is_on() && tls.is_on_with(flags);
     let (is_forced, uses_flags) = match usage {
         Usage::Shell(..) => (tls.is_on_with(flags), tls.is_on_with(flags)),
@@ -144,10 +145,24 @@ fn encryption(
     if secure.as_ref().is_ok_and(|secure| any_answers(hosts, secure)) || !any_answers(hosts, &Transport::default()) {
         return secure;
     }
+    if !matches!(usage, Usage::Words) && would_expose_password(&from_variables().auth, &connect.sasl, hosts, flags) {
+        return Err("the JVM flags set zookeeper.client.secure, but only plaintext works, which would expose your credentials; name the \
+                    servers' TLS port, or remove that flag"
+            .to_owned());
+    }
     console::message(
         "paddock: warning: ignoring zookeeper.client.secure in the JVM flags, because only plaintext works; --tls forbids that",
     );
     Ok(Transport::default())
+}
+
+/// Whether a session without TLS would send a password, or a digest from which it can be guessed, to another host.
+fn would_expose_password(auth: &[String], sasl: &SaslArguments, hosts: &[Host], flags: &Properties) -> bool {
+    let has_sasl_password = || {
+        let with_sasl = sasl.add_with(Transport::default(), flags).unwrap_or_default();
+        with_sasl.sasl().and_then(paddock_sasl::Client::password).is_some()
+    };
+    !hosts.iter().all(|host| is_loopback(&host.name)) && (!auth.is_empty() || has_sasl_password())
 }
 
 fn tls_transport(options: &Options, local: Option<&LocalServer>) -> Result<Transport, String> {
@@ -313,13 +328,25 @@ mod tests {
     }
 
     #[test]
+    fn plaintext_replaces_the_tls_of_jvm_flags_only_if_no_password_leaves_the_host() {
+        let exposes = |auth: &[String], sasl: &SaslArguments, servers: &str| {
+            would_expose_password(auth, sasl, &servers::parse(servers).expect("valid").0, &Properties::new())
+        };
+        let auth = ["digest:a:b".to_owned()];
+        let none = SaslArguments::default();
+        let sasl = SaslArguments { sasl_user: Some("c".to_owned()), sasl_password: Some("d".to_owned()), ..SaslArguments::default() };
+        assert!(exposes(&auth, &none, "localhost,zk1") && exposes(&[], &sasl, "zk1"));
+        assert!(!exposes(&[], &none, "zk1") && !exposes(&auth, &sasl, "localhost,127.0.0.2"));
+    }
+
+    #[test]
     fn only_commands_that_touch_no_znode_open_the_key_store_of_the_server() {
         let store = |path: &str| Store { path: path.into(), ..Store::default() };
         let own = Some(Options { key_store: Some(store("server-key.pem")), ..Options::new("ssl.") });
         let local = LocalServer { is_tls: true, trusted: vec![store("../tls/fixtures/rsa.der")], own, ..LocalServer::default() };
         // JVMFLAGS is shared with the server.
         let flags = Properties::from([("zookeeper.ssl.keyStore.location".to_owned(), "server-key.pem".to_owned())]);
-        let connect = |usage| encryption(&TlsArguments::default(), &[], Some(&local), usage, &flags);
+        let connect = |usage| encryption(&ConnectArguments::default(), &[], Some(&local), usage, &flags);
         assert!([Usage::Znodes, Usage::Shell(&flags, TRIAL_LIMIT)].into_iter().all(|usage| connect(usage).is_ok_and(|it| it.is_tls())));
         assert!([Usage::Sync, Usage::Words].into_iter().all(|usage| connect(usage).is_err()));
     }
