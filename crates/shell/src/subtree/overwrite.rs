@@ -3,6 +3,8 @@
 //! No request changes both, and neither fixed order is safe: the new ACL may expose the old value, and the old ACL may expose the new
 //! value. Each state on the way must hide the value as its own ACL does, and must let the same user repeat an interrupted command.
 
+use std::net::Ipv4Addr;
+
 use paddock_client::session::{Session, SessionError};
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::perms::{ADMIN, ALL, READ, WRITE};
@@ -39,9 +41,24 @@ pub(super) fn is_authenticated(session: &mut Session) -> Result<bool, SessionErr
     Ok(!matches!(failed, Some((_, ErrorCode::INVALID_ACL))))
 }
 
+/// The address and prefix length of an `ip` entry. IPv6 is left out, because older ZooKeeper servers do not match it.
+fn network(entry: &Acl<'_>) -> Option<(u32, u32)> {
+    let id = entry.id.id.as_deref().filter(|_| scheme(entry) == "ip")?;
+    let (address, bits) = id.split_once('/').unwrap_or((id, "32"));
+    Some((address.parse::<Ipv4Addr>().ok()?.to_bits(), bits.parse::<u32>().ok().filter(|bits| *bits <= 32)?))
+}
+
+/// Whether `wide` certainly names all clients that `narrow` names.
+fn includes(wide: &Acl<'_>, narrow: &Acl<'_>) -> bool {
+    let is_subnet = network(wide).zip(network(narrow)).is_some_and(|((wide_address, wide_bits), (address, bits))| {
+        wide_bits <= bits && (wide_address ^ address).leading_zeros() >= wide_bits
+    });
+    scheme(wide) == "world" || wide.id == narrow.id || is_subnet
+}
+
 /// The permissions that `acl` certainly grants to all clients that `entry` names.
 fn granted(acl: &[Acl<'_>], entry: &Acl<'_>) -> i32 {
-    acl.iter().filter(|other| scheme(other) == "world" || other.id == entry.id).fold(0, |perms, other| perms | other.perms)
+    acl.iter().filter(|other| includes(other, entry)).fold(0, |perms, other| perms | other.perms)
 }
 
 /// Whether everyone who can read a value under `acl`, or can grant that permission, can also do so under `other`.
@@ -123,6 +140,10 @@ mod tests {
             ("world:anyone:ra", OPEN, Some(WriteOrder::AclFirst)),
             ("ip:::1:cdrwa", OPEN, Some(WriteOrder::DataFirst)),
             (OPEN, "ip:::1:cdrwa", Some(WriteOrder::AclFirst)),
+            ("ip:10.1.2.3:cdrwa", "ip:10.0.0.0/8:cdrwa", Some(WriteOrder::DataFirst)),
+            ("ip:0.0.0.0/0:cdrwa", "ip:10.1.0.0/16:cdrwa", Some(WriteOrder::AclFirst)),
+            ("ip:10.0.0.0/8:cdrwa", "ip:10.0.0.0/16:cdrwa", Some(WriteOrder::AclFirst)),
+            ("ip:10.1.2.3:cdrwa", "ip:10.0.0.0/16:cdrwa", None),
             (OPEN, "sasl:a:cdrwa", None),
             (OPEN, "world:anyone:wa", None),
             ("ip:::1:cdrwa,sasl:a:r", "ip:::1:cdrwa,sasl:b:r", None),
