@@ -76,7 +76,15 @@ impl Deleted {
     /// The paths whose present state decides the plan.
     #[must_use]
     pub fn paths(&self) -> BTreeSet<&str> {
-        self.znodes.keys().flat_map(|path| ancestors(path).chain([path.as_str()])).collect()
+        let mut last_parent = None;
+        let mut paths = Vec::new();
+        for path in self.znodes.keys() {
+            if std::mem::replace(&mut last_parent, parent(path)) != parent(path) {
+                paths.extend(ancestors(path));
+            }
+            paths.push(path.as_str());
+        }
+        paths.into_iter().collect()
     }
 
     /// Reads the znodes in [`Self::paths`] that exist. No permissions are required: an unreadable znode is treated as having different
@@ -87,7 +95,8 @@ impl Deleted {
     pub fn read_present(&self, session: &mut Session) -> Result<BTreeMap<String, PresentZnode>, String> {
         session.sync("/").map_err(|error| error.to_string())?;
         let mut present = BTreeMap::new();
-        ask(session, ReadOp::Exists, &Vec::from_iter(self.paths()), |path, reply| {
+        let paths = Vec::from_iter(self.paths());
+        ask(session, ReadOp::Exists, &paths, |path, reply| {
             if reply.err != ErrorCode::NO_NODE {
                 // If the stat is unreadable, use a placeholder whose sequence counter is so high that it is never raised.
                 let unknown = Stat { cversion: -1, aversion: ANY_VERSION, ..Stat::default() };
@@ -95,7 +104,7 @@ impl Deleted {
                 present.insert(path.to_owned(), PresentZnode { stat, ..PresentZnode::default() });
             }
         })?;
-        let found: Vec<_> = self.paths().into_iter().filter(|path| present.contains_key(*path)).collect();
+        let found: Vec<_> = paths.into_iter().filter(|path| present.contains_key(*path)).collect();
         ask(session, ReadOp::Data, &found, |path, reply| {
             let response = GetDataResponse::decode(&mut Reader::new(reply.body)).ok().zip(self.znodes.get(path));
             let is_same = response.is_some_and(|(response, past)| response.data.as_deref() == past.data.as_deref());
@@ -112,18 +121,25 @@ impl Deleted {
 
     /// The paths to create, and the znodes that are left out.
     fn choose(&self, present: &BTreeMap<String, PresentZnode>) -> Result<(BTreeSet<&str>, LeftPaths), String> {
-        let mut missing = BTreeSet::new();
+        let mut missing = Vec::new();
         let mut left = Vec::new();
+        // The parent of the last missing znode. Its further children need no look at their ancestors.
+        let mut examined: Option<&str> = None;
         for path in self.znodes.keys().filter(|path| !self.on_demand.contains(*path)) {
             match present.get(path) {
                 Some(znode) if znode.has_past_data && znode.stat.ephemeral_owner == 0 => left.push((path.clone(), LeftOut::IsBack)),
                 Some(_) => left.push((path.clone(), LeftOut::Exists)),
+                None if examined.is_some() && examined == parent(path) => missing.push(path.as_str()),
                 None if ancestors(path).filter_map(|above| present.get(above)).any(|above| above.stat.ephemeral_owner != 0) => {
                     left.push((path.clone(), LeftOut::BelowEphemeral));
                 }
-                None => missing.extend(ancestors(path).take_while(|above| !present.contains_key(*above)).chain([path.as_str()])),
+                None => {
+                    examined = parent(path);
+                    missing.extend(ancestors(path).take_while(|above| !present.contains_key(*above)).chain([path.as_str()]));
+                }
             }
         }
+        let missing = BTreeSet::from_iter(missing);
         match missing.iter().find(|path| !self.znodes.contains_key(**path)) {
             Some(path) => Err(format!("{path} does not exist, and is not in the history: create it first")),
             None => Ok((missing, left)),
