@@ -183,7 +183,8 @@ impl Database {
         command.args(self.settings.defaults_file.as_ref().map(|file| format!("--defaults-file={}", file.display())));
         command.args(["--host=localhost", "--protocol=socket", "--socket"]).arg(&self.settings.socket).stdin(Stdio::null());
         // Since 11.4, MariaDB generates a certificate at startup, which is not yet valid after the clock was set back.
-        command.args(self.is_mariadb().then_some("--skip-ssl-verify-server-cert"));
+        // `loose` lets a MySQL client get far enough to show that the recipe is wrong.
+        command.args(self.is_mariadb().then_some("--loose-skip-ssl-verify-server-cert"));
         command
     }
 
