@@ -205,6 +205,37 @@ def test_only_a_new_file_with_a_protected_znode_is_private(scene):
     scene.wait_text(agent.log, "old: every user can read")
 
 
+def test_render_warns_when_a_readable_file_begins_to_show_a_protected_znode(scene):
+    scene.put("/choice", "/choice")
+    scene.zk.create("/secret", b"shown", acl=[make_digest_acl("ann", "word", all=True)])
+    (scene.folder / "page.j2").write_text("{{ text(text('/choice')) }}")
+    render = (PADDOCK, "render", "page.j2", "--to", "page", "--auth", "digest:ann:word")
+    watcher = scene.start(*render, "--watch")
+    scene.wait_text("page", "/choice")
+    scene.put("/choice", "/secret")
+    scene.wait_text(watcher.log, "page: every user can read")
+    scene.run(*render, says="page: every user can read")
+    assert "warning" not in scene.run(*render, "--mode", "0644")
+
+
+def test_check_names_a_failing_template_unless_its_data_does_not_exist_yet(scene):
+    scene.put("/limits", '{"rate": null}')
+    (scene.folder / "old").touch()
+    values = {"null": "get('/limits').rate | int", "old": "text('/none')", "new": "text('/none')", "role": "role('db').name", "good": "1"}
+    config = "".join(f"""[[render]]\ntemplate = "{{{{ {value} }}}}"\nto = "{name}"\nmode = "0640"\n""" for name, value in values.items())
+    said = scene.run(PADDOCK, "agent", "check", scene.configure("web", config))
+    assert [name for name in values if f"{name}: the template fails" in said] == ["null", "old"], said
+
+
+def test_check_names_the_defaults_that_no_key_shows(scene):
+    patroni = '[role.pg]\nrecipe = "patroni"\npath = "/service/pg"\n'
+    pair = '[role.db]\nrecipe = "mariadb"\nsocket = "none"\naddress = "127.0.0.1:1"\npeers = ["127.0.0.1:2"]\n'
+    config = f'site = "a"\n[serve.web]\nneeds = ["db", "pg"]\nsame_site = true\n{patroni}{pair}'
+    said = scene.run(PADDOCK, "agent", "check", scene.configure("web", config))
+    assert "each commit waits" in said and "more than 10 s (max_lag)" in said and "db, pg moves to another site" in said, said
+    assert "each commit waits" not in scene.run(PADDOCK, "agent", "check", scene.configure("web", config + "lossless = true"))
+
+
 def test_a_protected_znode_leaks_neither_through_a_file_created_at_boot_nor_through_an_error(scene):
     scene.zk.create("/secret", b"xyzzy", acl=[make_digest_acl("ann", "word", all=True)])
     (scene.folder / "login").write_text("digest:ann:word")

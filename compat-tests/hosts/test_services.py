@@ -233,6 +233,22 @@ def test_a_host_with_an_outdated_file_leaves_service_unless_most_hosts_have_one(
     wait_for(lambda: json.loads(scene.zk.get("/paddock/hosts/web1")[0])["services"]["web"]["current"], "a current host")
 
 
+def test_a_slow_reload_takes_a_host_out_of_service_only_if_a_role_has_moved(scene):
+    scene.put("/a", "0")
+    scene.agent("db1", ROLE)
+    render = """[[render]]\ntemplate = "{{ role('db').name }} {{ text('/a') }}"\nto = "file"\ntimeout = "1h"
+        reload = "if grep -q slow file; then sleep 11; echo late >reloads; sleep 3600; fi"\n"""
+    scene.agent("web1", '[serve.web]\nneeds = ["db"]\n' + render)
+    scene.wait_text("file", "db1 0")
+    start_reloading(scene, "web2")
+    scene.agent("db2", ROLE)
+    scene.put("/a", "slow")
+    scene.wait_text("reloads", "late")
+    assert code(scene, "web1") == 200
+    command(scene, "db2", "switch", "db")
+    wait_for(lambda: "file is outdated" in get(scene, "web1", "/serve/web"), "the host to leave service")
+
+
 @pytest.mark.slow
 def test_a_reload_that_keeps_a_host_out_of_service_is_retried_often(scene):
     """With pauses that double, ten attempts would take four minutes."""

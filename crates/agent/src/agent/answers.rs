@@ -63,7 +63,7 @@ pub(crate) fn in_service(agent: &Agent, name: &str, rules: &Serve) -> Answer {
         Some(file) if agent.roster().is_some_and(|roster| other_hosts(agent, &roster, name).any(is_better)) => {
             Err(format!("the reload command of {file} keeps failing; `paddock agent status` shows its error"))
         }
-        _ => match agent.pending_files.lasting().filter(|_| can_be_spared(agent, name)) {
+        _ => match agent.pending_files.lasting(&agent.view()).filter(|_| can_be_spared(agent, name)) {
             Some(file) => Err(format!("{file} is outdated; its update has failed, as `paddock agent status` shows, or is still running")),
             None => Ok(until),
         },

@@ -3,10 +3,11 @@
 use std::path::Path;
 
 use paddock_client::session::SessionError;
+use paddock_console::characters::is_unsafe;
 use paddock_console::identity::User;
 
 use crate::config::output::Render;
-use crate::config::role::Role;
+use crate::config::role::{Recipe, Role};
 use crate::config::{Config, addresses};
 use crate::daemon::validation::{ask_servers, certificate_problems, load};
 use crate::ensemble::is_auth_failure;
@@ -75,22 +76,44 @@ fn missing_checks(config: &Config) -> impl Iterator<Item = String> {
     config.serves.iter().filter_map(|(name, rules)| Some(format!("service {name} {}", check_problem(&rules.check.as_ref()?.program)?)))
 }
 
-/// Returns a warning for each file without `mode` that renders a protected znode, and is readable by every user or will be private.
-fn protected_files(config: &Config) -> Result<Vec<String>, String> {
+/// Returns a warning for each template that fails, and for each file without `mode` that renders a protected znode.
+fn render_warnings(config: &Config) -> Result<Vec<String>, String> {
     let mirror = Mirror::start(config.ensemble.clone())?;
-    let warning = |render: &Render| {
+    let warnings = |render: &Render| {
         let subscription = mirror.subscribe();
         let host_facts = HostFacts { host: config.name.clone(), site: config.site.clone(), root: config.root.clone() };
         let mut renderer = Renderer::new(&subscription, None, host_facts, config.ensemble.timeout);
-        // The znodes may not exist yet. The running agent reports that.
-        let _ = renderer.once(&render.template);
+        let failure = renderer.once(&render.template).err();
         let mode = FileMode::load(&render.target, Some(file_mode::record(config, &render.target)));
+        // A new host may be set up before its znodes and roles exist. The running agent reports that.
+        let is_early = renderer.lacks_holder() || (mode.is_new && renderer.lacks_znode());
+        let effect = if config.serves.is_empty() { "" } else { ", and this host may leave service" };
+        let failure = failure.filter(|_| !is_early).map(|why| format!("the template fails, so the file is not updated{effect}: {why}"));
         let private = "the file will get mode 0600, because it renders a protected znode; set mode if other users must read it";
-        let text = mode.problem(&render.target, renderer.is_protected);
-        let text = text.or_else(|| (mode.is_new && renderer.is_protected).then(|| private.to_owned()))?;
-        Some(format!("render {}: {text}", render.target.path.display()))
+        let is_private = mode.is_new && renderer.is_protected && render.target.mode.is_none();
+        let access = mode.problem(&render.target, renderer.is_protected).or_else(|| is_private.then(|| private.to_owned()));
+        let line = |text: String| format!("render {}: {}", render.target.path.display(), text.replace(is_unsafe, " "));
+        failure.into_iter().chain(access).map(line).collect::<Vec<_>>()
     };
-    Ok(config.outputs.renders.iter().filter(|render| render.target.mode.is_none()).filter_map(warning).collect())
+    Ok(config.outputs.renders.iter().flat_map(warnings).collect())
+}
+
+/// Names the defaults that can delay commits, move a role or take a standby out of service, although no key shows that.
+fn notes(config: &Config) -> Vec<String> {
+    let mut notes = Vec::new();
+    for (name, role) in &config.roles {
+        if role.is_lossless_by_default() {
+            notes.push(format!("role {name}: each commit waits for the standby, unless you set lossless = false on both hosts"));
+        } else if matches!(role.recipe, Recipe::Patroni { .. }) {
+            let seconds = role.max_lag.as_secs_f64();
+            notes.push(format!("role {name}: a standby is not readable while it lags more than {seconds} s (max_lag)"));
+        }
+    }
+    let groups = config.serves.iter().filter(|(_, rules)| rules.same_site && rules.needs.len() > 1);
+    notes.extend(groups.map(|(name, rules)| {
+        format!("service {name}: if one of the roles {} moves to another site, the others follow it (same_site)", rules.needs.join(", "))
+    }));
+    notes
 }
 
 pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
@@ -98,7 +121,7 @@ pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
     addresses::unusable(&config).map_or(Ok(()), Err)?;
     let mut text = format!("{} is valid", file.display());
     let answer = ask_servers(&config)?;
-    let protected = if answer.is_ok() { protected_files(&config)? } else { Vec::new() };
+    let renders = if answer.is_ok() { render_warnings(&config)? } else { Vec::new() };
     text += &match answer {
         Ok(Denials { role: Some(why), .. }) => return Err(config.error("auth_file", &why)),
         Ok(Denials { host, .. }) => host.map(|why| format!("\nwarning: {why}")).unwrap_or_default(),
@@ -107,7 +130,7 @@ pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
     };
     let missing = [addresses::missing_listener(&config), addresses::missing_service(&config), config.missing_writers()];
     text.extend(missing.iter().flatten().map(|warning| format!("\nwarning: {warning}")));
-    text.extend(protected.iter().map(|warning| format!("\nwarning: {warning}")));
+    text.extend(renders.iter().map(|warning| format!("\nwarning: {warning}")));
     text.extend(missing_checks(&config).map(|warning| format!("\nwarning: {warning}")));
     text.extend(certificate_problems().map(|problem| format!("\nwarning: tls: {problem}")));
     for (name, role) in &config.roles {
@@ -130,6 +153,7 @@ pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
         let warnings = database.inspect();
         text.extend(warnings.iter().map(|warning| format!("\nwarning: role {name}: {warning}")));
     }
+    text.extend(notes(&config).iter().map(|note| format!("\nnote: {note}")));
     Ok(text)
 }
 

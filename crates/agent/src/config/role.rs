@@ -202,6 +202,11 @@ impl Role {
         self.is_candidate() && self.has_data() && !self.lossless && self.lossless_key != Some(false)
     }
 
+    /// Whether commits wait for the standby without a key that says so.
+    pub(crate) fn is_lossless_by_default(&self) -> bool {
+        self.lossless && self.lossless_key.is_none()
+    }
+
     /// Whether the configuration accepts that a failover loses acknowledged writes.
     pub(crate) fn accepts_loss(&self) -> bool {
         self.lossless_key == Some(false)

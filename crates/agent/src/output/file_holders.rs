@@ -7,18 +7,19 @@ use std::path::{Path, PathBuf};
 
 use paddock_console::guarded;
 
+use crate::agent::pending_files::moved_roles;
 use crate::agent::{Agent, answers};
 use crate::records::json;
 use crate::records::view::View;
 use crate::system::log::warn;
-use crate::template::{Holders, identify};
+use crate::template::Holders;
 
 pub(super) struct FileHolders<'a> {
     agent: &'a Agent,
     file: &'a Path,
     /// Where `holders` is saved, because the file outlasts a restart of the agent.
     record: PathBuf,
-    holders: Holders,
+    pub holders: Holders,
 }
 
 impl<'a> FileHolders<'a> {
@@ -42,8 +43,7 @@ impl<'a> FileHolders<'a> {
 
     /// Records that the file could not be updated. `view` must have been read before the attempt.
     pub(crate) fn failed(&self, view: &View) {
-        let moved = self.holders.iter().filter(|(role, old)| view.holder(role).is_ok_and(|holder| identify(holder) != **old));
-        self.publish(&moved.map(|(role, _)| role.clone()).collect::<Vec<_>>());
+        self.publish(&moved_roles(&self.holders, view));
     }
 
     /// Sets the roles for which the file counts as outdated.

@@ -21,6 +21,7 @@ pub(crate) struct FileMode {
     known: Option<u32>,
     /// Whether the file has had no content other than the fallback, which says nothing about the znodes of the main template.
     pub is_new: bool,
+    is_problem_printed: bool,
 }
 
 /// Returns where the mode of `target` is saved.
@@ -51,7 +52,7 @@ impl FileMode {
         let has_only_fallback =
             record.as_deref().is_some_and(|record| guarded::read_to_string(record).is_ok_and(|text| text == ONLY_FALLBACK));
         let known = target.current_mode().filter(|_| !has_only_fallback).or_else(|| saved(record.as_deref()?));
-        Self { record, known, is_new: known.is_none() }
+        Self { record, known, is_new: known.is_none(), is_problem_printed: false }
     }
 
     /// Returns the target with which to install a rendering. `is_protected` tells whether it has read a protected znode.
@@ -83,6 +84,15 @@ impl FileMode {
     pub(crate) fn problem(&self, target: &Target, is_protected: bool) -> Option<String> {
         let mode = self.known.filter(|mode| is_protected && target.mode.is_none() && mode & READABLE_BY_OTHERS != 0)?;
         Some(format!("every user can read the file (mode {mode:04o}), although it renders a protected znode; set mode, such as \"0640\""))
+    }
+
+    /// Prints [`Self::problem`] when it begins, for a command without an agent.
+    pub(crate) fn print_problem(&mut self, target: &Target, is_protected: bool) {
+        let problem = self.problem(target, is_protected);
+        let was_printed = std::mem::replace(&mut self.is_problem_printed, problem.is_some());
+        if let Some(problem) = problem.filter(|_| !was_printed) {
+            paddock_console::message(format_args!("paddock: warning: {}: {problem}, with --mode", target.path.display()));
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use crate::config::output::{Render, WhenStale};
 use crate::output::file_holders::FileHolders;
 use crate::output::file_mode::{self, FileMode};
 use crate::output::stale_files::StaleFile;
-use crate::records::snapshot::{Key, Replaced, Snapshot, Want, Wants};
+use crate::records::snapshot::{Key, Part, Replaced, Snapshot, Want, Wants};
 use crate::session::mirror::{Mirror, Subscription, TOO_FAST};
 use crate::system::clock::Moment;
 use crate::template::target::RenderError;
@@ -139,6 +139,21 @@ impl<'a> Renderer<'a> {
         }
     }
 
+    /// Whether the last rendering has read a znode that does not exist.
+    pub(crate) fn lacks_znode(&self) -> bool {
+        let is_absent = |path: &String, part: Part| matches!(self.snapshot.entries.get(&(path.clone(), part)), Some(Ok(None)));
+        self.wants.iter().any(|want| match want {
+            Want::Data(path) => is_absent(path, Part::Data),
+            Want::Names(path) => is_absent(path, Part::Names),
+            _ => false,
+        })
+    }
+
+    /// Whether a renderer without an agent has looked up a role that has no holder.
+    pub(crate) fn lacks_holder(&self) -> bool {
+        self.roles.iter().any(|role| self.snapshot.view.as_ref().is_none_or(|view| view.holder(role).is_err()))
+    }
+
     /// Returns whether the template keeps needing znodes that its snapshot lacks, because their paths change faster than they are read.
     fn count_miss(&mut self, reads: &Reads) -> bool {
         self.misses.take_if(|_| !reads.is_incomplete);
@@ -221,12 +236,10 @@ impl<'a> Renderer<'a> {
             // Neither a slow command nor `interval` may delay the replacement of stale content.
             let expires = !is_stale && !matches!(render.when_stale, WhenStale::Keep);
             let is_over = || is_stopping() || (expires && Moment::now() >= self.fresh_until());
-            if content.is_some() {
-                self.note_update(render, false, false);
-            }
             match content {
                 None => {}
                 Some(Err(failure)) => {
+                    self.note_update(render, false, false);
                     if let Some(file) = &file {
                         file.failed(&view);
                     }
@@ -234,6 +247,7 @@ impl<'a> Renderer<'a> {
                 }
                 Some(Ok(content)) if failed.as_ref() == Some(&content) && Moment::now() < retry_at => {}
                 Some(Ok(content)) => {
+                    self.note_start(render, file.as_ref());
                     if let (Some(file), None) = (&file, &failed) {
                         file.publish(&[]);
                     }
@@ -279,6 +293,15 @@ impl<'a> Renderer<'a> {
         }
         if let Some(agent) = self.agent {
             agent.set_problem(&format!("mode of {}", render.target.path.display()), mode.problem(&render.target, self.is_protected));
+        } else {
+            mode.print_problem(&render.target, self.is_protected);
+        }
+    }
+
+    /// Records that new content is being installed. Only services depend on that.
+    fn note_start(&self, render: &Render, file: Option<&FileHolders<'_>>) {
+        if let Some((agent, file)) = self.agent.filter(|agent| !agent.config.serves.is_empty()).zip(file) {
+            agent.set_problem("pending files", agent.pending_files.note_start(&render.target, file.holders.clone()).err());
         }
     }
 
@@ -303,7 +326,7 @@ impl<'a> Renderer<'a> {
 /// Advances `snapshot` until it contains `key`, or `deadline` passes.
 fn await_entry(subscription: &Subscription, key: &Key, snapshot: &mut Snapshot, deadline: Moment) -> Replaced {
     let mut replaced = subscription.update(snapshot).1;
-    while !snapshot.entries.contains_key(key) && Moment::now() < deadline {
+    while snapshot.entries.get(key).is_none() && Moment::now() < deadline {
         thread::park_timeout(deadline.remaining());
         replaced.extend(subscription.update(snapshot).1);
     }

@@ -106,8 +106,10 @@ impl Arguments {
         let stopping = || signals::stopping().map_err(|why| (FAILED, why));
         if !self.watch {
             let content = once(&mut renderer)?;
-            let target = FileMode::load(&target, None).prepare(&target, renderer.is_protected);
-            let is_updated = target.install(Some(&content), &stopping()?).map_err(|failure| exit(path, &failure))?;
+            let mut mode = FileMode::load(&target, None);
+            let prepared = mode.prepare(&target, renderer.is_protected);
+            mode.print_problem(&target, renderer.is_protected);
+            let is_updated = prepared.install(Some(&content), &stopping()?).map_err(|failure| exit(path, &failure))?;
             return print(line(path, &Ok(is_updated), false)).map(|_| 0);
         }
         let when_stale = WhenStale::new(self.stale.as_deref(), &template, self.fallback.as_deref().map(load).transpose()?);

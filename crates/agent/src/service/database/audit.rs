@@ -51,7 +51,8 @@ pub(super) fn filters(row: &Row) -> Option<String> {
     })
 }
 
-/// Returns the options that keep transactions out of the binary log.
+/// Returns the options that keep transactions out of the binary log. Even `information_schema` counts, because statements are filtered by
+/// the session's default database, whichever table they write.
 pub(super) fn log_filters(row: &Row) -> impl Iterator<Item = &str> {
     let logged = [("Binlog_Do_DB", "binlog-do-db"), ("Binlog_Ignore_DB", "binlog-ignore-db")];
     logged.into_iter().filter(|(column, _)| !row.text(column).is_empty()).map(|(_, option)| option)
@@ -117,14 +118,19 @@ impl Database {
                 "the database refuses new clients, because it has reached max_connections; close idle sessions, or raise it".to_owned(),
             );
         }
-        if self.role.lossless && self.status.text("writable") == "1" && self.status.count("acknowledgers") > 1 {
-            let variable = if self.is_mariadb() { "rpl_semi_sync_slave_enabled" } else { "rpl_semi_sync_replica_enabled" };
-            all.push(format!(
-                "several replicas acknowledge commits, so none is known to have them all, and there is no failover; on each replica without \
-                 an agent, turn off {variable} and restart its replication"
-            ));
-        }
+        all.extend(self.other_acknowledgers(&self.status, 1));
         all
+    }
+
+    /// Returns a warning if more semi-synchronous replicas are connected to a lossless master than the `expected` standbys.
+    pub(super) fn other_acknowledgers(&self, row: &Row, expected: u64) -> Option<String> {
+        let variable = if self.is_mariadb() { "rpl_semi_sync_slave_enabled" } else { "rpl_semi_sync_replica_enabled" };
+        (self.role.lossless && row.text("writable") == "1" && row.count("acknowledgers") > expected).then(|| {
+            format!(
+                "if several replicas acknowledge commits, none is known to have them all, and there is no failover; on each replica \
+                 without an agent, turn off {variable} and restart its replication"
+            )
+        })
     }
 
     /// Whether MySQL would be writable after a restart. `row` has the persisted variables, which override `my.cnf`. `by_options` tells
@@ -234,6 +240,25 @@ mod tests {
             }
             assert_eq!(database.audit.has_uncopied_tables, expected);
             assert_eq!(database.warnings().concat().contains(UNCOPIED), expected);
+        }
+    }
+
+    #[test]
+    fn a_check_says_that_a_filter_leads_to_a_rebuild() {
+        for (keys, expected) in [("", true), ("lossless = false", false)] {
+            let warnings = Scripted::with_keys("mariadb", "facts) row Binlog_Ignore_DB=information_schema", keys).database.inspect();
+            assert_eq!(warnings.concat().contains("rebuild of the standby"), expected, "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn a_check_names_a_second_semi_synchronous_replica_before_the_standby_acknowledges() {
+        for (keys, replicas, standby, expected) in
+            [("", 1, 0, true), ("", 2, 1, true), ("", 1, 1, false), ("lossless = false", 2, 1, false)]
+        {
+            let responses = format!("facts) row writable=1 acknowledgers={replicas};; 2:facts) row acknowledges={standby}");
+            let warnings = Scripted::with_keys("mariadb", &responses, keys).database.inspect();
+            assert_eq!(warnings.concat().contains("several replicas"), expected, "{responses}: {warnings:?}");
         }
     }
 }

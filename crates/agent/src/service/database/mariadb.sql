@@ -366,7 +366,8 @@ WHERE NOT (host IN ('localhost', '127.0.0.1', '::1', LOWER(@@hostname))
 -- What `setup` and a copy need to know. A peer is asked for them too, as paddock_replication.
 SELECT @@version AS version, @@server_id AS server_id, @@gtid_domain_id AS domain, @@bind_address AS bind_address,
   CONCAT(@@gtid_binlog_state, ',', @@gtid_slave_pos) AS position, {writable} AS writable, @@datadir AS data_dir, @@pid_file AS pid_file,
-  @@log_bin_index AS binlog_index, @@relay_log_index AS relay_index,
+  @@log_bin_index AS binlog_index, @@relay_log_index AS relay_index, @@rpl_semi_sync_slave_enabled + 0 AS acknowledges,
+  (SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'RPL_SEMI_SYNC_MASTER_CLIENTS') AS acknowledgers,
   (SELECT COUNT(*) FROM mysql.user WHERE user = 'paddock_replication') AS users,
   (SELECT GROUP_CONCAT(host) FROM mysql.user WHERE user = 'paddock_replication') AS user_hosts,
   (SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'paddock_agent') AS own_tables,

@@ -303,6 +303,9 @@ WHERE routine_schema = 'paddock_agent' AND routine_definition LIKE '%information
 SELECT @@version AS version, @@server_id AS server_id, @@bind_address AS bind_address, @@gtid_executed AS position,
   NOT @@read_only AS writable, @@datadir AS data_dir, @@pid_file AS pid_file, @@log_bin_index AS binlog_index,
   @@relay_log_index AS relay_index, @@secure_file_priv AS files_dir,
+  (SELECT COUNT(*) FROM performance_schema.global_variables
+   WHERE variable_name = 'rpl_semi_sync_replica_enabled' AND variable_value = 'ON') AS acknowledges,
+  (SELECT variable_value FROM performance_schema.global_status WHERE variable_name = 'Rpl_semi_sync_source_clients') AS acknowledgers,
   (SELECT COUNT(*) FROM mysql.user WHERE user = 'paddock_replication') AS users,
   (SELECT GROUP_CONCAT(host) FROM mysql.user WHERE user = 'paddock_replication') AS user_hosts,
   (SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'paddock_agent') AS own_tables,

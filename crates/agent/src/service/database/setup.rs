@@ -144,6 +144,12 @@ impl Database {
         warnings.extend((!lines.is_empty()).then(|| format!("my.cnf lacks {}", lines.join(" "))));
         let persists = "the database would start writable; `setup` and the agent correct that with SET PERSIST_ONLY super_read_only";
         warnings.extend(starts_writable.then(|| persists.to_owned()).into_iter().chain(self.tls_finding(&own)));
+        let filtered = "a replication filter prevents failover, unless lossless = false; once an agent of this version has run beside the \
+                        filter, removing it also requires a rebuild of the standby";
+        warnings.extend(audit::filters(&own).filter(|_| !self.role.accepts_loss()).map(|_| filtered.to_owned()));
+        // A standby acknowledges nothing until its own agent is lossless.
+        let standbys = peers.iter().find_map(Answer::facts).map_or(1, |peer| peer.count("acknowledges"));
+        warnings.extend(self.other_acknowledgers(&own, standbys));
         warnings.extend(match peers.into_iter().next().unwrap_or(Answer::Refused) {
             Answer::Failed(why) => Some(why),
             Answer::OtherPassword(peer) => Some(self.other_password(&peer)),
