@@ -364,11 +364,16 @@ impl<'a> ReadContext<'a> {
     fn get_ephemerals(&self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Failure> {
         let prefix = records::GetEphemeralsRequest::decode(reader)?.prefix_path.unwrap_or_default();
         let all = matches!(prefix.trim(), "" | "/");
-        let found: Vec<String> = self.tree.ephemeral_paths(self.session).filter(|path| all || path.starts_with(&*prefix)).collect();
-        (found.len() as i32).encode(out);
-        for path in found {
-            writer::write_ustring(out, Some(&path));
-        }
+        let start = out.len();
+        let mut count = 0_i32;
+        count.encode(out);
+        self.tree.for_each_ephemeral_path(self.session, |path| {
+            if all || path.starts_with(&*prefix) {
+                writer::write_ustring(out, Some(path));
+                count += 1;
+            }
+        });
+        out[start..][..size_of::<i32>()].copy_from_slice(&count.to_be_bytes());
         Ok(())
     }
 

@@ -573,6 +573,16 @@ impl DataTree {
         self.ephemerals.get(&session.0).into_iter().flat_map(|owned| &owned.ids).map(|&id| self.store.path(id))
     }
 
+    /// Visits the same paths as [`Self::ephemeral_paths`], without allocating each.
+    pub(crate) fn for_each_ephemeral_path(&self, session: SessionId, mut visit: impl FnMut(&str)) {
+        let mut path = Vec::new();
+        for &id in self.ephemerals.get(&session.0).into_iter().flat_map(|owned| &owned.ids) {
+            path.clear();
+            self.store.append_path(id, &mut path);
+            visit(str::from_utf8(&path).expect("names are stored from strings"));
+        }
+    }
+
     pub(crate) fn ephemeral_count_of(&self, session: SessionId) -> usize {
         self.ephemerals.get(&session.0).map_or(0, |owned| owned.ids.len())
     }

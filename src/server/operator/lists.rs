@@ -3,8 +3,10 @@
 //! Each list is copied in short steps, between which no lock is held. It is therefore not a snapshot: it contains every entry that exists
 //! throughout, and may or may not contain an entry that is added or removed in the meantime.
 
-use std::collections::BTreeMap;
+use std::hash::Hash;
 use std::sync::Arc;
+
+use foldhash::HashMap;
 
 use crate::admin::Word;
 use crate::ids::SessionId;
@@ -96,8 +98,8 @@ pub(super) fn sessions(node: &Node, is_local: bool) -> impl Iterator<Item = (Arc
 
 /// Groups values by key, sorted and without duplicates. An entry is listed twice if it moves between two steps, for example because its
 /// session reconnects.
-pub(super) fn grouped<K: Ord, V: Ord>(entries: impl Iterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
-    let mut groups: BTreeMap<K, Vec<V>> = BTreeMap::new();
+pub(super) fn grouped<K: Ord + Hash, V: Ord>(entries: impl Iterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
+    let mut groups: HashMap<K, Vec<V>> = HashMap::default();
     for (key, value) in entries {
         groups.entry(key).or_default().push(value);
     }
@@ -105,7 +107,9 @@ pub(super) fn grouped<K: Ord, V: Ord>(entries: impl Iterator<Item = (K, V)>) -> 
         values.sort_unstable();
         values.dedup();
     }
-    groups.into_iter().collect()
+    let mut groups = Vec::from_iter(groups);
+    groups.sort_unstable_by(|(left, _), (right, _)| left.cmp(right));
+    groups
 }
 
 /// Explains why `word` is refused, if building its list would take more than `free_bytes` of memory.
