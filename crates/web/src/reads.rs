@@ -87,7 +87,7 @@ impl Call<'_> {
         let after = self.parameters.text("after")?;
         let selection = Selection::new(contains.unwrap_or_default(), after.unwrap_or_default(), limit.unwrap_or(CHILDREN_MAX) as usize);
         let stat = self.session.stat(self.path).await?;
-        let page = self.caller.children(self.path, selection).await?;
+        let page = self.caller.children(self.path, selection.names_only()).await?;
         // Check that the tree was not replaced during the listing, which would leave gaps. A member closes its connections before that.
         self.session.ping().await?;
         if !is_raw {

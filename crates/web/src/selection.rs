@@ -47,6 +47,7 @@ pub struct Selection {
     /// The page begins with this key. If it `is_backward`, it ends before this key.
     anchor: SortKey,
     is_backward: bool,
+    is_names_only: bool,
     limit: usize,
     bytes: usize,
     /// The nearest name that did not fit: taking a more distant one would leave a gap.
@@ -86,6 +87,18 @@ impl Selection {
         };
         let is_backward = matches!(position, PagePosition::Before(_));
         Self { contains: contains.to_owned(), order: NameOrder::BySequence, anchor, is_backward, limit, ..Self::default() }
+    }
+
+    /// Declares that the children's own child counts will not be read.
+    #[must_use]
+    pub fn names_only(self) -> Self {
+        Self { is_names_only: true, ..self }
+    }
+
+    /// Whether the children's own child counts may be omitted.
+    #[must_use]
+    pub fn is_names_only(&self) -> bool {
+        self.is_names_only
     }
 
     /// Whether a name contains the text that is searched for.

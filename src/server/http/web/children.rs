@@ -37,6 +37,8 @@ struct PageReader<'a> {
     selection: Selection,
     total: u32,
     has_begun: bool,
+    /// Whether `sorted` had exactly the znode's children when the request began.
+    is_current: bool,
     /// The memory store's next child, and the zxid up to which the children are in `sorted` instead.
     cursor: Option<(Arc<SubtreeCursor>, i64)>,
     /// The disk store's last child.
@@ -64,7 +66,18 @@ pub(super) async fn page(caller: HttpCaller, path: String, selection: Selection)
 
 impl<'a> PageReader<'a> {
     fn new(lists: &'a SortedLists, path: String, selection: Selection) -> Self {
-        Self { lists, path, selection, total: 0, has_begun: false, cursor: None, after: None, collector: None, sorted: None }
+        Self {
+            lists,
+            path,
+            selection,
+            total: 0,
+            has_begun: false,
+            is_current: false,
+            cursor: None,
+            after: None,
+            collector: None,
+            sorted: None,
+        }
     }
 
     /// Returns whether more steps are needed.
@@ -95,9 +108,9 @@ impl<'a> PageReader<'a> {
             return Ok(false);
         }
         if !self.has_begun {
-            let is_current = self.use_sorted(tree.identity(), &tree.stat_fields(listed), tree.last_zxid().0);
+            self.is_current = self.use_sorted(tree.identity(), &tree.stat_fields(listed), tree.last_zxid().0);
             let sorted_until = self.sorted.as_ref().map_or(i64::MIN, |(list, _)| list.zxid);
-            self.cursor = (!is_current).then(|| (tree.open_cursor(listed, false), sorted_until));
+            self.cursor = (!self.is_current).then(|| (tree.open_cursor(listed, false), sorted_until));
         }
         if let Some((cursor, sorted_until)) = self.cursor.take() {
             let goes_on = tree.walk(&cursor, &mut |id| {
@@ -108,7 +121,8 @@ impl<'a> PageReader<'a> {
             self.cursor = goes_on.then_some((cursor, sorted_until));
             return Ok(goes_on || self.sorted.is_some());
         }
-        Ok(self.read_sorted(&|path| tree.find(path).map(child_count)))
+        let needs_look_up = !self.is_current || !self.selection.is_names_only();
+        Ok(self.read_sorted(&|path| if needs_look_up { tree.find(path).map(child_count) } else { Some(None) }))
     }
 
     fn step_on_disk(&mut self, search: &DiskSearch<'_>, store: TreeIdentity) -> Result<bool, ErrorCode> {
@@ -293,6 +307,20 @@ mod tests {
             let refused =
                 |path: &str| PageReader::new(&queue.lists, path.to_owned(), Selection::new("", "", 1)).step(&queue.tree, &|_| false);
             assert_eq!([refused("/q"), refused("/x")], [Err(ErrorCode::NO_AUTH), Err(ErrorCode::NO_NODE)]);
+        }
+    }
+
+    #[test]
+    fn a_page_of_names_omits_a_child_that_was_deleted_after_the_list_was_sorted() {
+        for mut queue in both_stores() {
+            for _ in 0..3 {
+                let expected = Vec::from_iter(queue.names.iter().take(2).cloned());
+                for _ in 0..2 {
+                    let rows = queue.page(Selection::new("", "", 2).names_only())["rows"].take();
+                    assert_eq!(json!([rows[0][0], rows[1][0]]), json!(expected));
+                }
+                queue.remove(&expected[0]);
+            }
         }
     }
 
