@@ -17,8 +17,11 @@ pub(crate) fn decode(bytes: &[u8], password: &mut Password<'_>, contents: &mut C
         let corrupt = || Fault::Corrupt(format!("PEM block {number}"));
         let (label, rest) = block.split_once("-----").ok_or_else(corrupt)?;
         let (body, _) = rest.split_once("-----END ").filter(|(_, after)| !after.contains("-----END ")).ok_or_else(corrupt)?;
-        let (headers, data): (Vec<_>, Vec<_>) = body.split(['\r', '\n']).partition(|line| line.contains(':'));
-        let der = STANDARD.decode(data.concat().split_whitespace().collect::<String>()).map_err(|_| corrupt())?;
+        let (headers, data): (Vec<_>, Vec<_>) = body.split('\n').flat_map(|line| line.split('\r')).partition(|line| line.contains(':'));
+        let data = data.concat();
+        // Searching for white space is slow, and a system's CA bundle has none within its 200 KB of lines.
+        let der =
+            STANDARD.decode(&data).or_else(|_| STANDARD.decode(data.split_whitespace().collect::<String>())).map_err(|_| corrupt())?;
         match label {
             "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE" => contents.add_certificate(&der, Place::Alone)?,
             "X509 CRL" => contents.crls.push(Crl::parse(&der).ok_or_else(corrupt)?),
