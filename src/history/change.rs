@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use super::records::{ChangeDetail, ChangeRecord, ZnodeData};
-use crate::notation;
+use super::records::{ChangeDetail, ChangeRecord};
+use crate::notation::{self, ZnodeData};
 use crate::proto::op_code::OpCode;
 use crate::proto::records::data::Acl;
 use crate::proto::txn::{Body, Txn, TxnHeader};

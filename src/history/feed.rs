@@ -1,10 +1,8 @@
 //! Builds pages of the change feed: the txns after a zxid, as JSON or in the log's format.
 
-use serde_json::Value;
-
 use super::change::{Change, ZnodeAction, changes, decode};
 use super::documents::FeedTxn;
-use super::records;
+use super::records::ChangeRecord;
 use super::source::starts_before;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::path::is_within;
@@ -68,10 +66,10 @@ pub(crate) fn page(log: &mut LogScanner, selection: &Selection, after: Zxid, app
             put_record(&mut body, payload);
             count += usize::from(zxid > after);
         } else if zxid > after {
-            match to_json(payload, &selection.path) {
+            match feed_txn(payload, &selection.path) {
                 Ok(Some(txn)) => {
                     body.extend((count > 0).then_some(b','));
-                    body.extend_from_slice(txn.to_string().as_bytes());
+                    serde_json::to_writer(&mut body, &txn).expect("the keys of records are texts");
                     count += 1;
                 }
                 Ok(None) => {}
@@ -92,15 +90,15 @@ fn gone(log: &LogScanner, after: Zxid, applied: Zxid) -> FeedError {
     log.behind_gap(after).map_or_else(FeedError::from, |start| FeedError::Gone(start.map_or(applied, |start| start.after.min(applied))))
 }
 
-/// Converts a txn to JSON, keeping only the changes that may affect the subtree at `root`. Returns `None` if there are none.
-fn to_json(payload: &[u8], root: &str) -> Result<Option<Value>, String> {
+/// Describes a txn, keeping only the changes that may affect the subtree at `root`. Returns `None` if there are none.
+fn feed_txn(payload: &[u8], root: &str) -> Result<Option<FeedTxn<Vec<ChangeRecord>>>, String> {
     let txn = decode(payload)?;
     let mut changes = changes(&txn);
     changes.retain(|change| matches!(change.action, ZnodeAction::CloseSession) || is_within(change.path, root));
     let changes: Vec<_> = changes.iter().map(Change::record).collect();
     let zxid = Zxid(txn.header.zxid);
     let session = SessionId(txn.header.client_id).to_string();
-    Ok((!changes.is_empty()).then(|| records::to_json(&FeedTxn { changes, session, time: txn.header.time, zxid })))
+    Ok((!changes.is_empty()).then_some(FeedTxn { changes, session, time: txn.header.time, zxid }))
 }
 
 /// Returns the zxid that precedes the first txn at or after `since_ms`.

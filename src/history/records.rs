@@ -2,13 +2,12 @@
 //!
 //! A key that is missing gets its default, so that members of different versions understand each other.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::console::quoting::quoted;
 use crate::ids::{SessionId, Zxid};
+use crate::notation::ZnodeData;
 use crate::proto::txn::TxnHeader;
 
 /// The latest changes of a path, and the latest deletions at or below it.
@@ -69,16 +68,16 @@ impl<T> TxnEntry<T> {
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
 pub(crate) struct ChangeRecord {
-    pub(crate) op: String,
+    #[serde(flatten)]
+    pub(crate) after: ZnodeContent,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) path: Option<String>,
+    pub(crate) before: Option<ZnodeContent>,
     /// Why the znode was deleted, if no client requested the delete.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<String>,
+    pub(crate) op: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) before: Option<ZnodeContent>,
-    #[serde(flatten)]
-    pub(crate) after: ZnodeContent,
+    pub(crate) path: Option<String>,
     #[serde(flatten)]
     pub(crate) detail: Option<ChangeDetail>,
 }
@@ -102,30 +101,6 @@ pub(crate) struct ZnodeContent {
     pub(crate) acl: Option<Vec<String>>,
     #[serde(flatten)]
     pub(crate) data: Option<ZnodeData>,
-}
-
-/// A znode's data as text or null, or as Base64 if it is not valid UTF-8.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum ZnodeData {
-    Data(Option<String>),
-    Base64(String),
-}
-
-impl ZnodeData {
-    pub(super) fn of(data: Option<&[u8]>) -> Self {
-        match data.map(str::from_utf8).transpose() {
-            Ok(text) => Self::Data(text.map(str::to_owned)),
-            Err(_) => Self::Base64(STANDARD.encode(data.unwrap_or_default())),
-        }
-    }
-
-    pub(crate) fn bytes(&self) -> Option<Vec<u8>> {
-        match self {
-            Self::Data(text) => text.as_deref().map(Vec::from),
-            Self::Base64(text) => STANDARD.decode(text).ok(),
-        }
-    }
 }
 
 /// Deletes that belong together, such as those of a `deleteall`.

@@ -7,10 +7,11 @@ use std::collections::VecDeque;
 
 use super::change::{Change, ZnodeAction, acl_texts, changes, decode};
 use super::deletions::{DeletionFinder, FoundDeletions};
-use super::records::{ChangeRecord, ReportRecord, TxnEntry, ZnodeContent, ZnodeData};
+use super::records::{ChangeRecord, ReportRecord, TxnEntry, ZnodeContent};
 use super::time_search::{TimeCandidate, TimeSearch, TxnStamp};
 use super::{HistorySource, Moment, Subtree, undo_check};
 use crate::ids::Zxid;
+use crate::notation::ZnodeData;
 use crate::proto::path::is_within;
 use crate::proto::txn::Txn;
 

@@ -47,7 +47,7 @@ pub fn replaced(text: &str, keeps_lines: bool) -> Cow<'_, str> {
 
 fn rewrite(text: &str, keeps_lines: bool, substitute: fn(&mut String, char)) -> Cow<'_, str> {
     let is_kept = |c: char| (keeps_lines && c == '\n') || !is_unsafe(c);
-    if text.chars().all(is_kept) {
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) || text.chars().all(is_kept) {
         return Cow::Borrowed(text);
     }
     let mut out = String::with_capacity(text.len());

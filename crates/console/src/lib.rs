@@ -7,6 +7,7 @@ pub mod bounded;
 pub mod characters;
 pub mod consent;
 pub mod duration;
+pub mod foreign_text;
 pub mod guarded;
 pub mod identity;
 pub mod named_files;

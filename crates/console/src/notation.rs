@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use paddock_proto::perms::{ADMIN, CREATE, DELETE, READ, WRITE};
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 /// Letters of the permissions in the order in which zkCli prints them, each with its bit.
@@ -33,14 +34,42 @@ pub fn acl_entry(perms: i32, scheme: Option<&str>, id: Option<&str>) -> String {
     format!("{}:{}:{perms}", scheme.unwrap_or_default(), id.unwrap_or_default())
 }
 
-/// Adds znode data to a JSON object: as `data` if it is UTF-8 or null, and as `base64` otherwise.
+/// A znode's data as the JSON member `data` if it is UTF-8 or null, and as `base64` otherwise.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ZnodeData {
+    /// Text, or null.
+    Data(Option<String>),
+    /// Other bytes.
+    Base64(String),
+}
+
+impl ZnodeData {
+    /// Chooses the member for `data`.
+    #[must_use]
+    pub fn of(data: Option<&[u8]>) -> Self {
+        match data.map(str::from_utf8).transpose() {
+            Ok(text) => Self::Data(text.map(str::to_owned)),
+            Err(_) => Self::Base64(STANDARD.encode(data.unwrap_or_default())),
+        }
+    }
+
+    /// Returns `None` for null, and for invalid Base64.
+    #[must_use]
+    pub fn bytes(&self) -> Option<Vec<u8>> {
+        match self {
+            Self::Data(text) => text.as_deref().map(Vec::from),
+            Self::Base64(text) => STANDARD.decode(text).ok(),
+        }
+    }
+}
+
+/// Adds [`ZnodeData`] to a JSON object.
 pub fn add_data(object: &mut Map<String, Value>, data: Option<&[u8]>) {
-    let (key, value) = match (data, data.map(std::str::from_utf8)) {
-        (_, Some(Ok(text))) => ("data", text.into()),
-        (Some(bytes), _) => ("base64", STANDARD.encode(bytes).into()),
-        (None, _) => ("data", Value::Null),
+    match ZnodeData::of(data) {
+        ZnodeData::Data(text) => object.insert("data".to_owned(), text.into()),
+        ZnodeData::Base64(text) => object.insert("base64".to_owned(), text.into()),
     };
-    object.insert(key.to_owned(), value);
 }
 
 /// Makes `bytes` safe to print on a terminal. Escapes unsafe characters and invalid UTF-8, but keeps newlines and tabs.

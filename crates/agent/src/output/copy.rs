@@ -161,9 +161,9 @@ impl Store {
             let (seen, replaced) = subscription.update(&mut snapshot);
             let covered = seen.fresh_until.min(agent.view().lease.map_or(Moment(0), |lease| lease.off_at()));
             is_stored &= replaced.is_empty();
-            let is_loaded = self.settings.paths.iter().all(|path| snapshot.get(path, Part::Data).is_some());
+            let is_loaded = self.settings.paths.iter().all(|path| snapshot.entries.get(&(path.clone(), Part::Data)).is_some());
             if !is_stored && is_loaded && (write_at..covered).contains(&Moment::now()) {
-                let result = snapshot.tree().and_then(|tree| self.update(tree));
+                let result = snapshot.entries.tree().and_then(|tree| self.update(tree));
                 is_stored = result.is_ok();
                 match result {
                     Ok(true) => write_at = Moment::now() + self.settings.interval,

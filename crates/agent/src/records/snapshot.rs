@@ -1,139 +1,15 @@
-//! Describes a set of znodes as they were at one moment, and the difference between two such snapshots. `session::cache` decides when
-//! reads form a snapshot. Each reader keeps its own snapshot, and advances it by applying [`ChangeSet`]s.
+//! What a reader of the znode cache knows at one moment. Each reader keeps its own snapshot.
 
-use std::collections::{BTreeMap, hash_map};
 use std::sync::Arc;
 
-use foldhash::{HashMap, HashSet};
-use serde::{Deserialize, Serialize};
+pub(crate) use paddock_znode_cache::snapshot::{ChangeSet, Entries, Entry, Key, Part, Replaced, Tree, Want, Wants, parent_of};
 
 use crate::records::view::View;
 
-/// A subscription to znodes that the snapshot must contain.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Want {
-    /// The data of a znode.
-    Data(String),
-    /// The names of a znode's children.
-    Names(String),
-    /// The names of a znode's children. Each child's data is read ahead, and dropped at its first change unless it is wanted too.
-    Children(String),
-    /// A znode and all its descendants.
-    Tree(String),
-    /// The znodes below this path in which agents record which host is the master of each service.
-    View(String),
-    /// The ACL of each wanted znode, for [`Content::is_public`].
-    Acls,
-}
-
-pub(crate) type Wants = HashSet<Want>;
-
-/// The part of a znode that one request reads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) enum Part {
-    Data,
-    Names,
-}
-
-pub(crate) type Key = (String, Part);
-
-/// The result of reading a znode's data or its child list. Either `data` or `names` is filled in.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Content {
-    pub data: Vec<u8>,
-    /// The sorted names of the children.
-    pub names: Vec<String>,
-    /// The zxid of the last change: the mzxid for data, and the pzxid for children.
-    pub zxid: i64,
-    /// Whether `world:anyone` is known to have had read permission when this content was read.
-    pub is_public: bool,
-}
-
-/// The result of a znode read: the content, `None` if the znode is missing, or an error message.
-pub(crate) type Entry = Result<Option<Arc<Content>>, String>;
-
-/// The cached znodes.
+/// The cached znodes, and the roles.
 #[derive(Default)]
 pub(crate) struct Snapshot {
-    pub(crate) entries: HashMap<Key, Entry>,
+    pub entries: Entries,
     /// The master and the candidates of each service that agents manage, if a [`Want::View`] requested them.
     pub view: Option<Arc<View>>,
-}
-
-/// The data of each znode of a subtree, by path.
-#[derive(Default)]
-pub(crate) struct Tree {
-    pub znodes: BTreeMap<String, Arc<Content>>,
-    /// The zxid of the last change in the subtree.
-    pub zxid: i64,
-}
-
-/// The entries that differ between two snapshots, each with its old and its new value. `None` means that a snapshot lacks the entry.
-/// Changes that cancel out are dropped, so the set never outgrows the two snapshots, however long a reader is busy.
-#[derive(Default)]
-pub(crate) struct ChangeSet(HashMap<Key, (Option<Entry>, Option<Entry>)>);
-
-impl ChangeSet {
-    pub(crate) fn record(&mut self, key: Key, old: Option<Entry>, new: Option<Entry>) {
-        match self.0.entry(key) {
-            hash_map::Entry::Occupied(change) if change.get().0 == new => drop(change.remove()),
-            hash_map::Entry::Occupied(change) => change.into_mut().1 = new,
-            hash_map::Entry::Vacant(change) => _ = change.insert((old, new)),
-        }
-    }
-
-    /// Adds the changes that followed these.
-    pub(crate) fn append(&mut self, later: Self) {
-        self.0.reserve(later.0.len());
-        for (key, (old, new)) in later.0 {
-            self.record(key, old, new);
-        }
-    }
-}
-
-/// The keys that have changed in a snapshot, each with its previous entry.
-pub(crate) type Replaced = Vec<(Key, Option<Entry>)>;
-
-impl Snapshot {
-    /// Returns the cached data or child list of `path`, as selected by `part`, or `None` if there is no cache entry yet.
-    pub(crate) fn get(&self, path: &str, part: Part) -> Option<&Entry> {
-        self.entries.get(&(path.to_owned(), part))
-    }
-
-    pub(crate) fn apply(&mut self, changes: ChangeSet) -> Replaced {
-        self.entries.reserve(changes.0.len().saturating_sub(self.entries.len()));
-        let apply = |(key, (_, new)): (Key, (_, Option<Entry>))| {
-            let old = match new {
-                Some(entry) => self.entries.insert(key.clone(), entry),
-                None => self.entries.remove(&key),
-            };
-            (key, old)
-        };
-        changes.0.into_iter().map(apply).collect()
-    }
-
-    /// Collects all existing znodes. Fails with the first path that could not be read.
-    pub(crate) fn tree(&self) -> Result<Tree, String> {
-        self.require_readable(self.entries.keys())?;
-        let mut tree = Tree::default();
-        for ((path, part), entry) in &self.entries {
-            let Ok(Some(content)) = entry else { continue };
-            tree.zxid = tree.zxid.max(content.zxid);
-            if *part == Part::Data {
-                tree.znodes.insert(path.clone(), Arc::clone(content));
-            }
-        }
-        Ok(tree)
-    }
-
-    /// Fails with the first path among `keys` that could not be read.
-    pub(crate) fn require_readable<'a>(&self, keys: impl Iterator<Item = &'a Key>) -> Result<(), String> {
-        let failures = keys.filter_map(|key| Some((key, self.entries.get(key)?.as_ref().err()?)));
-        failures.min().map_or(Ok(()), |((path, _), why)| Err(format!("{path}: {why}")))
-    }
-}
-
-/// Returns the parent of any path other than `/`.
-pub(crate) fn parent_of(path: &str) -> &str {
-    &path[..path.rfind('/').unwrap_or(0).max(1)]
 }

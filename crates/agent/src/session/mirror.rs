@@ -13,14 +13,14 @@ use std::time::Duration;
 
 use paddock_client::event::Event;
 use paddock_client::session::{Session, SessionError};
+use paddock_znode_cache::batch;
+use paddock_znode_cache::cache::Cache;
 use parking_lot::Mutex;
 
 use crate::ensemble::{Ensemble, is_auth_failure};
 use crate::records::lease::Lease;
-use crate::records::snapshot::{ChangeSet, Key, Replaced, Snapshot, Want, Wants};
+use crate::records::snapshot::{ChangeSet, Replaced, Snapshot, Want, Wants};
 use crate::records::view::View;
-use crate::session::batch;
-use crate::session::cache::Cache;
 use crate::session::reader::Reader;
 use crate::session::renewals::Renewals;
 use crate::system::clock::Moment;
@@ -90,7 +90,7 @@ impl Subscription {
         let state = published.state.clone();
         let changes = std::mem::take(&mut published.changes);
         drop(published);
-        (state, snapshot.apply(changes))
+        (state, snapshot.entries.apply(changes))
     }
 
     /// Replaces the wanted znodes.
@@ -205,7 +205,7 @@ impl Mirror {
                 feed.read_roles(session, renewals, lease.sent)?;
                 keys.extend(feed.cache.batch());
             }
-            read_for_all(session, feeds, keys)?;
+            batch::read_for_all(session, &mut Vec::from_iter(feeds.iter_mut().map(|feed| &mut feed.cache)), keys)?;
             // Only the events before the last response count. Later ones, which are still in the socket, belong to the next snapshot.
             while let Some(event) = session.next_event() {
                 feeds.iter_mut().for_each(|feed| feed.forget(&event, true));
@@ -220,16 +220,6 @@ impl Mirror {
             };
         }
     }
-}
-
-/// Reads each key once, and offers the result to every subscription.
-fn read_for_all(session: &mut Session, feeds: &mut [Feed], mut keys: Vec<Key>) -> Result<(), SessionError> {
-    keys.sort();
-    keys.dedup();
-    let with_acl = keys.iter().filter(|key| feeds.iter().any(|feed| feed.cache.needs_acl(key))).collect();
-    batch::read(session, &keys, &with_acl, &mut |key, entry| {
-        feeds.iter_mut().for_each(|feed| feed.cache.insert(key, entry, with_acl.contains(key)));
-    })
 }
 
 fn sync(session: &mut Session) -> Result<Lease, SessionError> {

@@ -2,8 +2,6 @@
 //! has its own session for rendered templates and for the copy of znodes on disk, so that large reads cannot delay a renewal.
 
 pub(crate) mod access;
-mod batch;
-mod cache;
 pub(crate) mod mirror;
 mod patroni_lag;
 pub(crate) mod reader;

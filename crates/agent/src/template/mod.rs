@@ -1,13 +1,9 @@
 //! Renders Jinja templates that read znodes and look up the masters of services. Missing or malformed data must be an error, never an empty
 //! string, because an incomplete configuration file could take the application down.
 //!
-//! `engine` runs the template in a child process. This module supplies it with a snapshot of cached znodes, and records what the
-//! template reads. `target` installs the result.
+//! The crate `paddock_template` runs the template in a child process. This module supplies it with a snapshot of cached znodes, and
+//! records what the template reads. `target` installs the result.
 
-pub(crate) mod engine;
-mod parent;
-mod protocol;
-mod strict;
 pub(crate) mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +13,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
+use paddock_template::protocol::{self, EngineLine, NOT_READ, RoleQuery, TemplateJob, ZnodeRead, unknown};
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use serde_json::{Value as Json, json};
@@ -26,7 +23,6 @@ use crate::records::snapshot::{Entry, Key, Part, Replaced, Snapshot, Want, Wants
 use crate::records::view::View;
 use crate::system::log::foreign;
 use crate::system::process::{Group, own_program};
-use protocol::{EngineLine, NOT_READ, RoleQuery, TemplateJob, ZnodeRead, unknown};
 
 /// Fetching fewer znodes one by one is cheaper than another run of the engine.
 const MISSES_BEFORE_DISCOVERY: u32 = 3;
@@ -169,15 +165,15 @@ impl<'a> Scope<'a> {
         let mut has_sent_snapshot = false;
         let mut result = None;
         let _ = input.write_all(protocol::line(self.job).as_bytes());
-        for line in BufReader::new(output).lines().map_while(|line| serde_json::from_str(&line.ok()?).ok()) {
+        for line in BufReader::new(output).lines().map_while(|line| EngineLine::parse(&line.ok()?)) {
             match line {
                 EngineLine::Read(read) => inputs.push(self.input(read)),
                 EngineLine::Fetch(read) => {
                     inputs.push(self.input(read));
                     let unsent = std::mem::take(&mut self.unsent);
                     let _ = match std::mem::replace(&mut has_sent_snapshot, true) {
-                        true => protocol::send_entries(&mut input, self.snapshot, unsent.iter().map(|(key, _)| key)),
-                        false => protocol::send_entries(&mut input, self.snapshot, self.snapshot.entries.keys()),
+                        true => protocol::send_entries(&mut input, &self.snapshot.entries, &mut unsent.iter().map(|(key, _)| key)),
+                        false => protocol::send_entries(&mut input, &self.snapshot.entries, &mut self.snapshot.entries.keys()),
                     };
                 }
                 EngineLine::Role(query) => {

@@ -43,7 +43,7 @@ impl Tool {
             Self::Render(arguments) => arguments.run(),
             Self::Supervise(arguments) => arguments.run(),
             Self::GroupKiller => group_killer::run().map(|()| 0).map_err(|error| (connection::FAILED, error.to_string())),
-            Self::TemplateEngine => crate::template::engine::run().map(|()| 0).map_err(|error| (connection::FAILED, error.to_string())),
+            Self::TemplateEngine => paddock_template::engine::run().map(|()| 0).map_err(|error| (connection::FAILED, error.to_string())),
         };
         let code = result.unwrap_or_else(|(code, why)| {
             paddock_console::error(why.replace(paddock_console::characters::is_unsafe, " "));

@@ -1,7 +1,6 @@
 //! `paddock watch`: reports changes to a znode or subtree. It compares consistent snapshots instead of forwarding watch events, so that it
 //! also reports the net effect of changes made during an outage.
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -9,15 +8,13 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
-use paddock_console::characters::json_escaped;
-use paddock_console::notation::add_data;
-use serde::Serialize;
-use serde_json::{Map, Value, json};
+use paddock_znode_cache::report::PendingChanges;
+use serde_json::json;
 
 use super::connection::{Connection, Exit, FAILED, print, warn};
 use super::signals;
 use crate::records::names;
-use crate::records::snapshot::{Content, Entry, Part, Replaced, Snapshot, Want};
+use crate::records::snapshot::{Snapshot, Want};
 use crate::session::mirror::Mirror;
 use crate::system::clock::{Moment, parse_duration};
 use crate::system::process::{Group, POLL};
@@ -51,27 +48,13 @@ pub struct Arguments {
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 
-#[derive(Serialize)]
-struct ReportLine {
-    changes: Vec<Map<String, Value>>,
-    event: &'static str,
-}
-
 /// What the output or the program has yet to be told.
 #[derive(Default)]
 struct Reports {
-    is_recursive: bool,
     snapshot: Snapshot,
-    is_initial_accepted: bool,
-    /// The paths that have changed since the last successful report, and whether each existed at that time. The program may have applied a
-    /// part of a failed report, so a path stays here even if its change is undone.
-    pending: BTreeMap<String, bool>,
+    changes: PendingChanges,
     /// When to repeat a failed report, and the delay that led to that time.
     retry: Option<(Moment, Duration)>,
-}
-
-fn existing(entry: Option<&Entry>) -> Option<&Content> {
-    entry?.as_ref().ok()?.as_deref()
 }
 
 impl Reports {
@@ -79,54 +62,8 @@ impl Reports {
         self.retry.is_some_and(|(at, _)| Moment::now() >= at)
     }
 
-    /// Notes an update of the snapshot. Returns whether it must be reported.
-    fn note(&mut self, replaced: Replaced) -> Result<bool, String> {
-        self.snapshot.require_readable(replaced.iter().map(|(key, _)| key))?;
-        let mut has_changed = false;
-        for (key, old) in replaced.into_iter().filter(|((_, part), _)| *part == Part::Data || !self.is_recursive) {
-            let old = existing(old.as_ref());
-            let new = existing(self.snapshot.entries.get(&key));
-            let is_different = match key.1 {
-                Part::Data => old != new,
-                Part::Names => old.zip(new).is_some_and(|(old, new)| old.names != new.names),
-            };
-            if is_different {
-                self.pending.entry(key.0).or_insert(old.is_some());
-                has_changed = true;
-            }
-        }
-        Ok(has_changed)
-    }
-
-    /// Lists deleted znodes first, with children before their parents, and then the others, with parents before their children.
-    fn line(&self) -> String {
-        let mut changes = Vec::new();
-        let mut written = Vec::new();
-        for (path, has_existed) in &self.pending {
-            let mut change = Map::new();
-            change.insert("path".to_owned(), path.as_str().into());
-            let Some(content) = existing(self.snapshot.get(path, Part::Data)) else {
-                change.insert("type".to_owned(), "deleted".into());
-                changes.push(change);
-                continue;
-            };
-            change.insert("type".to_owned(), if *has_existed { "changed" } else { "created" }.into());
-            change.insert("mzxid".to_owned(), content.zxid.into());
-            if !self.is_recursive {
-                change.extend(existing(self.snapshot.get(path, Part::Names)).map(|list| ("children".to_owned(), json!(list.names))));
-            }
-            add_data(&mut change, Some(&content.data));
-            written.push(change);
-        }
-        changes.reverse();
-        changes.append(&mut written);
-        let line = ReportLine { changes, event: if self.is_initial_accepted { "changed" } else { "initial" } };
-        json_escaped(&serde_json::to_string(&line).expect("has only text keys"), false) + "\n"
-    }
-
     fn accept(&mut self) {
-        self.is_initial_accepted = true;
-        self.pending.clear();
+        self.changes.accept();
         self.retry = None;
     }
 
@@ -156,10 +93,9 @@ impl Arguments {
         let subscription = mirror.subscribe();
         let wants = if self.recursive { vec![Want::Tree(path())] } else { vec![Want::Data(path()), Want::Names(path())] };
         subscription.want(&wants.into_iter().collect());
-        let mut reports = Reports { is_recursive: self.recursive, ..Reports::default() };
+        let mut reports = Reports { changes: PendingChanges::new(self.recursive), ..Reports::default() };
         let mut was_stale = false;
         while !is_stopping() {
-            // Even a missing znode has an entry.
             let was_loaded = !reports.snapshot.entries.is_empty();
             let (state, replaced) = subscription.update(&mut reports.snapshot);
             if let Some(why) = state.error.as_ref().filter(|_| state.is_denied && !was_loaded) {
@@ -175,12 +111,12 @@ impl Arguments {
                 }
             }
             let is_initial = !was_loaded && !replaced.is_empty();
-            let has_changed = reports.note(replaced).map_err(|why| (FAILED, why))?;
+            let has_changed = reports.changes.note(&reports.snapshot.entries, replaced).map_err(|why| (FAILED, why))?;
             if is_initial && self.once {
                 reports.accept();
                 continue;
             } else if is_initial || has_changed || reports.is_retry_due() {
-                match self.deliver(reports.line(), &is_stopping)? {
+                match self.deliver(reports.changes.line(&reports.snapshot.entries), &is_stopping)? {
                     Delivery::Failed(why) if self.once => return Err((FAILED, why)),
                     Delivery::Failed(why) => warn(&format!("{why}; trying again in {:?}, or at the next change", reports.fail())),
                     Delivery::Done if !self.once => reports.accept(),

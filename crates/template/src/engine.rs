@@ -9,6 +9,7 @@ use foldhash::HashMap;
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::Kwargs;
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Value};
+use paddock_console::foreign_text::foreign;
 use paddock_console::size;
 use parking_lot::Mutex;
 use procfs::process::Process;
@@ -19,7 +20,6 @@ use serde_json::Value as Json;
 use super::parent::{self, ZnodeCopy};
 use super::protocol::{self, EngineLine, PATH_BYTES_MAX, RoleQuery, TemplateJob};
 use super::strict;
-use crate::system::log::foreign;
 
 /// The maximum number of MiniJinja instructions per rendering. Strings cost fuel by their length, three times for an operand of `~`.
 const FUEL: u64 = 15_000_000;
@@ -42,7 +42,10 @@ struct CallState {
 static CALLS: LazyLock<Mutex<CallState>> = LazyLock::new(Mutex::default);
 
 /// Reads one request to compile or render a template from standard input, and writes the result to standard output.
-pub(crate) fn run() -> io::Result<()> {
+///
+/// # Errors
+/// When standard input has no such request.
+pub fn run() -> io::Result<()> {
     let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
     std::thread::Builder::new().spawn(enforce_limits)?;
     let job: TemplateJob =

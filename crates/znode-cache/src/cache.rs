@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use foldhash::HashMap;
 use paddock_client::event::{Change, Event};
 
-use crate::records::snapshot::{ChangeSet, Entry, Key, Part, Want, Wants, parent_of};
+use crate::snapshot::{ChangeSet, Entry, Key, Part, Want, Wants, parent_of};
 
 const BYTES_MAX: usize = 64 << 20;
 /// The estimated memory overhead of each znode, in addition to its path and data.
@@ -112,9 +112,11 @@ impl CachedZnode {
     }
 }
 
+/// The znodes of one subscription.
 #[derive(Default)]
-pub(crate) struct Cache {
+pub struct Cache {
     wants: Wants,
+    wants_acls: bool,
     /// Only znodes of which a part is wanted.
     znodes: HashMap<String, CachedZnode>,
     /// The size of the current entries.
@@ -128,12 +130,14 @@ pub(crate) struct Cache {
 }
 
 impl Cache {
-    pub(crate) fn wants(&self) -> &Wants {
+    /// The wanted znodes.
+    #[must_use]
+    pub fn wants(&self) -> &Wants {
         &self.wants
     }
 
     /// Replaces the wanted znodes, and returns the previous ones.
-    pub(crate) fn want(&mut self, wants: Wants) -> Wants {
+    pub fn want(&mut self, wants: Wants) -> Wants {
         let old = std::mem::take(&mut self.wants);
         // Adding comes first, so that an entry stays cached if one want replaces another.
         wants.difference(&old).for_each(|want| self.set_wanted(want, true));
@@ -148,12 +152,13 @@ impl Cache {
             Want::Names(path) => self.edit(path, &|znode| znode.wants_names = is_wanted),
             Want::Children(path) => self.edit(path, &|znode| znode.wants_children = is_wanted),
             Want::Tree(path) => self.edit(path, &|znode| znode.wants_tree = is_wanted),
-            Want::View(_) | Want::Acls => {}
+            Want::Acls => self.wants_acls = is_wanted,
+            Want::View(_) => {}
         }
     }
 
     /// Invalidates the entries that a watch event affects. Returns whether there were any.
-    pub(crate) fn forget(&mut self, event: &Event) -> bool {
+    pub fn forget(&mut self, event: &Event) -> bool {
         let Event::Changed { change, path } = event else {
             let wants = self.want(Wants::default());
             self.want(wants);
@@ -190,7 +195,7 @@ impl Cache {
     }
 
     /// Invalidates failed reads so that they are retried, because an ACL change triggers no watch. Returns whether there were any.
-    pub(crate) fn forget_errors(&mut self) -> bool {
+    pub fn forget_errors(&mut self) -> bool {
         let mut is_affected = false;
         for (path, part) in std::mem::take(&mut self.failed) {
             is_affected |= self.outdate(&path, part);
@@ -199,7 +204,8 @@ impl Cache {
     }
 
     /// Returns the entries to read next.
-    pub(crate) fn batch(&self) -> Vec<Key> {
+    #[must_use]
+    pub fn batch(&self) -> Vec<Key> {
         let mut bytes = 0;
         let fits = |(path, part): &&Key| {
             let fits = bytes < BATCH_BYTES_MAX;
@@ -214,12 +220,12 @@ impl Cache {
     }
 
     pub(crate) fn needs_acl(&self, key: &Key) -> bool {
-        self.wants.contains(&Want::Acls) && self.lacks(key)
+        self.wants_acls && self.lacks(key)
     }
 
     /// Stores the result of a read, if this cache is waiting for it. A read for another subscription may lack the ACL.
     pub(crate) fn insert(&mut self, key: &Key, entry: &Entry, has_acl: bool) {
-        if !self.lacks(key) || (!has_acl && self.wants.contains(&Want::Acls)) {
+        if !self.lacks(key) || (!has_acl && self.wants_acls) {
             return;
         }
         let (path, part) = key;
@@ -237,7 +243,7 @@ impl Cache {
 
     /// Returns the difference from the last snapshot, if no wanted znode is missing. All events that have arrived must have been passed to
     /// [`Self::forget`].
-    pub(crate) fn complete(&mut self) -> Option<ChangeSet> {
+    pub fn complete(&mut self) -> Option<ChangeSet> {
         self.absent.is_empty().then(|| std::mem::take(&mut self.changes))
     }
 

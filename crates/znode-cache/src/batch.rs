@@ -12,16 +12,25 @@ use paddock_proto::op_code::OpCode;
 use paddock_proto::perms::READ;
 use paddock_proto::records::client::{GetAclRequest, GetAclResponse, GetChildren2Response, GetDataRequest, GetDataResponse};
 
-use crate::records::snapshot::{Content, Entry, Key, Part};
+use crate::cache::Cache;
+use crate::snapshot::{Content, Entry, Key, Part};
+
+/// Reads each key once, and offers the result to every cache.
+///
+/// # Errors
+/// When the connection fails.
+pub fn read_for_all(session: &mut Session, caches: &mut [&mut Cache], mut keys: Vec<Key>) -> Result<(), SessionError> {
+    keys.sort();
+    keys.dedup();
+    let with_acl = keys.iter().filter(|key| caches.iter().any(|cache| cache.needs_acl(key))).collect();
+    read(session, &keys, &with_acl, &mut |key, entry| {
+        caches.iter_mut().for_each(|cache| cache.insert(key, entry, with_acl.contains(key)));
+    })
+}
 
 /// Reads and watches `keys`, and passes each result to `found`. A znode that is created during the read has no result.
 /// The ACL of each key in `with_acl` is read after its content, so that a secret that is protected before it is written never seems public.
-pub(super) fn read(
-    session: &mut Session,
-    keys: &[Key],
-    with_acl: &HashSet<&Key>,
-    found: &mut dyn FnMut(&Key, &Entry),
-) -> Result<(), SessionError> {
+fn read(session: &mut Session, keys: &[Key], with_acl: &HashSet<&Key>, found: &mut dyn FnMut(&Key, &Entry)) -> Result<(), SessionError> {
     let operation = |part| if part == Part::Data { OpCode::GET_DATA } else { OpCode::GET_CHILDREN2 };
     let operations = |key: &Key| once(operation(key.1)).chain(with_acl.contains(key).then_some(OpCode::GET_ACL));
     let requests: Vec<_> = keys.iter().flat_map(|key| operations(key).map(move |operation| (key, operation))).collect();

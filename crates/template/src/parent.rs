@@ -4,12 +4,12 @@
 use std::io;
 use std::sync::Arc;
 
+use paddock_znode_cache::snapshot::{Content, Entries, Part};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
 use super::protocol::{self, EngineLine, NOT_READ, PATH_BYTES_MAX, RoleQuery, ZnodeRead, unknown};
-use crate::records::snapshot::{Content, Part, Snapshot};
 
 /// The maximum size of a znode that a template may read without `raw=true`.
 const DATA_BYTES_MAX: usize = 64 << 10;
@@ -42,7 +42,7 @@ pub(super) fn ask(query: RoleQuery) -> Result<Json, String> {
 /// The engine's copy of the snapshot. The first read of any znode loads it.
 #[derive(Default)]
 pub(super) struct ZnodeCopy {
-    snapshot: Snapshot,
+    entries: Entries,
     is_loaded: bool,
     /// Whether uncached znodes are only reported, instead of being fetched.
     pub is_discovery: bool,
@@ -54,14 +54,14 @@ impl ZnodeCopy {
             return Err(unknown(path, "not the path of a znode, such as /shop/limits"));
         }
         let read = ZnodeRead { key: (path.to_owned(), part), is_test };
-        let mut entry = self.snapshot.entries.get(&read.key);
+        let mut entry = self.entries.get(&read.key);
         if entry.is_some() || (self.is_discovery && self.is_loaded) {
             send(&EngineLine::Read(read));
         } else {
             send(&EngineLine::Fetch(read));
-            protocol::receive_entries(&mut io::stdin().lock(), &mut self.snapshot).ok_or(NO_RESPONSE)?;
+            protocol::receive_entries(&mut io::stdin().lock(), &mut self.entries).ok_or(NO_RESPONSE)?;
             self.is_loaded = true;
-            entry = self.snapshot.get(path, part);
+            entry = self.entries.get(&(path.to_owned(), part));
         }
         entry.ok_or_else(|| unknown(path, NOT_READ))?.clone().map_err(|why| unknown(path, &why))
     }

@@ -7,7 +7,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::records::snapshot::{Content, Replaced, Snapshot};
+use crate::snapshot::{Content, Entries, Replaced};
 
 #[derive(Clone, Default)]
 struct ModelZnode {
@@ -108,7 +108,7 @@ impl ModelServer {
 struct CacheRig {
     server: ModelServer,
     cache: Cache,
-    snapshot: Snapshot,
+    snapshot: Entries,
 }
 
 impl CacheRig {
@@ -176,10 +176,10 @@ fn only_its_own_znodes_make_a_snapshot_incomplete() {
 #[test]
 fn a_child_that_is_only_read_ahead_is_read_once() {
     let mut rig = CacheRig::shop(&[Want::Children("/shop".to_owned()), Want::Data("/shop/0".to_owned())], 2, 1);
-    assert!(rig.snapshot.get("/shop/1", Part::Data).is_some());
+    assert!(rig.snapshot.get(&("/shop/1".to_owned(), Part::Data)).is_some());
     rig.put("/shop/1", 2);
     assert!(rig.settle().0.is_empty());
-    assert!(rig.snapshot.get("/shop/1", Part::Data).is_none());
+    assert!(rig.snapshot.get(&("/shop/1".to_owned(), Part::Data)).is_none());
     rig.put("/shop/0", 2);
     rig.put("/shop/2", 2);
     assert_eq!(rig.settle().0, ["/shop", "/shop/0", "/shop/2"]);
@@ -192,7 +192,7 @@ fn a_deleted_child_is_not_read_and_its_siblings_stay_cached() {
     rig.deliver(1);
     assert_eq!(rig.cache.batch(), [("/shop".to_owned(), Part::Names)]);
     assert_eq!(rig.settle().0, ["/shop"]);
-    assert_eq!(rig.snapshot.entries.len(), 6);
+    assert_eq!(rig.snapshot.0.len(), 6);
     rig.server.write(&ModelWrite::DeleteAll("/shop".to_owned()));
     assert_eq!(rig.settle().0, ["/shop", "/shop"]);
     assert_eq!(rig.cache.znodes.len(), 1);
@@ -315,10 +315,10 @@ fn rebuild(tree: &ModelTree, wants: &Wants, errors: &BTreeSet<Key>) -> BTreeMap<
     entries
 }
 
-fn is_snapshot_of(snapshot: &Snapshot, tree: &ModelTree, wants: &Wants, errors: &BTreeSet<Key>) -> bool {
+fn is_snapshot_of(snapshot: &Entries, tree: &ModelTree, wants: &Wants, errors: &BTreeSet<Key>) -> bool {
     let expected = rebuild(tree, wants, errors);
-    let is_equal = |(key, (entry, is_needed)): (&Key, &(Entry, bool))| snapshot.entries.get(key).map_or(!is_needed, |found| found == entry);
-    expected.iter().all(is_equal) && snapshot.entries.keys().all(|key| expected.contains_key(key))
+    let is_equal = |(key, (entry, is_needed)): (&Key, &(Entry, bool))| snapshot.0.get(key).map_or(!is_needed, |found| found == entry);
+    expected.iter().all(is_equal) && snapshot.0.keys().all(|key| expected.contains_key(key))
 }
 
 /// Runs the steps of the mirror thread and of a subscriber that skips snapshots.
@@ -356,13 +356,13 @@ impl ModelRun {
 
     fn update(&mut self) {
         let snapshot = &mut self.rig.snapshot;
-        let before = snapshot.entries.clone();
+        let before = snapshot.0.clone();
         let replaced: BTreeMap<_, _> = snapshot.apply(std::mem::take(&mut self.published)).into_iter().collect();
-        let changed = before.keys().chain(snapshot.entries.keys()).filter(|key| before.get(*key) != snapshot.entries.get(*key));
+        let changed = before.keys().chain(snapshot.0.keys()).filter(|key| before.get(*key) != snapshot.0.get(*key));
         assert_eq!(replaced, changed.map(|key| (key.clone(), before.get(key).cloned())).collect());
         let Some((wants, states)) = &self.expected else { return };
-        let errors = snapshot.entries.iter().filter(|(_, entry)| entry.is_err()).map(|(key, _)| key.clone()).collect();
-        assert!(states.iter().any(|tree| is_snapshot_of(snapshot, tree, wants, &errors)), "{:?}", snapshot.entries);
+        let errors = snapshot.0.iter().filter(|(_, entry)| entry.is_err()).map(|(key, _)| key.clone()).collect();
+        assert!(states.iter().any(|tree| is_snapshot_of(snapshot, tree, wants, &errors)), "{:?}", snapshot.0);
     }
 
     fn step(&mut self, step: &ModelStep) {
@@ -397,6 +397,6 @@ proptest! {
         prop_assert!(is_snapshot_of(&rig.snapshot, &rig.server.tree, rig.cache.wants(), &BTreeSet::new()));
         rig.cache.want(Wants::default());
         rig.settle();
-        prop_assert!(rig.snapshot.entries.is_empty() && rig.cache.znodes.is_empty() && rig.cache.bytes == 0);
+        prop_assert!(rig.snapshot.0.is_empty() && rig.cache.znodes.is_empty() && rig.cache.bytes == 0);
     }
 }

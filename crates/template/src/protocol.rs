@@ -7,19 +7,22 @@ use std::sync::Arc;
 
 use jute::Reader;
 use jute::writer::{write_bool, write_buffer, write_int};
+use paddock_znode_cache::snapshot::{Content, Entries, Key, Part};
 use serde::{Deserialize, Serialize};
 
-use crate::records::snapshot::{Content, Key, Part, Snapshot};
-
 /// The maximum length of a znode path that a template may read. An oversized request would make the server close the connection.
-pub(super) const PATH_BYTES_MAX: usize = 4096;
+pub(crate) const PATH_BYTES_MAX: usize = 4096;
 
+/// A request to compile or render a template.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct TemplateJob {
+pub struct TemplateJob {
+    /// The text of the template.
     pub source: String,
     /// `None` if the template is only to be compiled.
     pub host: Option<String>,
+    /// The host's site, if it has one.
     pub site: Option<String>,
+    /// Whether the quorum is lost.
     #[serde(rename = "stale", default)]
     pub is_stale: bool,
     /// Whether the run only discovers which znodes the template reads. It then continues after a call that fails.
@@ -27,33 +30,48 @@ pub(super) struct TemplateJob {
     pub is_discovery: bool,
 }
 
+/// A template's access to a znode.
 #[derive(Serialize, Deserialize)]
-pub(super) struct ZnodeRead {
+pub struct ZnodeRead {
+    /// What the template reads.
     pub key: Key,
     /// Whether the template only asks if the znode exists.
     pub is_test: bool,
 }
 
+/// A template's question about the named role.
 #[derive(Serialize, Deserialize)]
-pub(super) enum RoleQuery {
+pub enum RoleQuery {
+    /// A call of `role`.
     Holder(String),
+    /// A call of `held`.
     IsHeld(String),
 }
 
 /// A line that the engine sends.
 #[derive(Serialize, Deserialize)]
-pub(super) enum EngineLine {
+pub enum EngineLine {
     /// The engine has answered this read from its copy, and expects no response.
     Read(ZnodeRead),
     /// The engine's copy lacks this znode. The response comes from [`send_entries`].
     Fetch(ZnodeRead),
     /// The response is a JSON line with a `Result`.
     Role(RoleQuery),
+    /// The rendered text, or the error in the template.
     End(Result<String, String>),
 }
 
-pub(super) fn line(message: &impl Serialize) -> String {
+/// Encodes a message.
+pub fn line(message: &impl Serialize) -> String {
     serde_json::to_string(message).expect("has only text keys") + "\n"
+}
+
+impl EngineLine {
+    /// Returns `None` for a line that the engine has not finished.
+    #[must_use]
+    pub fn parse(line: &str) -> Option<Self> {
+        serde_json::from_str(line).ok()
+    }
 }
 
 const UNCACHED: i32 = 0;
@@ -61,12 +79,15 @@ const FAILED: i32 = 1;
 const MISSING: i32 = 2;
 const FOUND: i32 = 3;
 
-/// Sends the entries of `keys`, or their absence from `snapshot`. The format is binary, because znode data need not be text.
-pub(super) fn send_entries<'a>(output: &mut impl Write, snapshot: &Snapshot, keys: impl Iterator<Item = &'a Key>) -> std::io::Result<()> {
+/// Sends the entries of `keys`, or their absence from `entries`. The format is binary, because znode data need not be text.
+///
+/// # Errors
+/// When the engine has exited.
+pub fn send_entries(output: &mut dyn Write, entries: &Entries, keys: &mut dyn Iterator<Item = &Key>) -> std::io::Result<()> {
     let mut body = Vec::new();
     for key in keys {
         let names;
-        let (kind, value) = match snapshot.entries.get(key) {
+        let (kind, value) = match entries.get(key) {
             None => (UNCACHED, &[][..]),
             Some(Err(why)) => (FAILED, why.as_bytes()),
             Some(Ok(None)) => (MISSING, &[][..]),
@@ -85,8 +106,8 @@ pub(super) fn send_entries<'a>(output: &mut impl Write, snapshot: &Snapshot, key
     output.write_all(&body)
 }
 
-/// Applies a message of [`send_entries`] to `snapshot`. Entries arrive without their zxid and ACL.
-pub(super) fn receive_entries(input: &mut impl Read, snapshot: &mut Snapshot) -> Option<()> {
+/// Applies a message of [`send_entries`] to `entries`. Entries arrive without their zxid and ACL.
+pub(crate) fn receive_entries(input: &mut impl Read, entries: &mut Entries) -> Option<()> {
     let mut length = [0; size_of::<usize>()];
     input.read_exact(&mut length).ok()?;
     let mut body = vec![0; usize::from_ne_bytes(length)];
@@ -99,7 +120,7 @@ pub(super) fn receive_entries(input: &mut impl Read, snapshot: &mut Snapshot) ->
         let value = reader.read_buffer().ok()??;
         let entry = match (kind, part) {
             (UNCACHED, _) => {
-                snapshot.entries.remove(&(path, part));
+                entries.replace((path, part), None);
                 continue;
             }
             (FAILED, _) => Err(std::str::from_utf8(value).ok()?.to_owned()),
@@ -110,15 +131,17 @@ pub(super) fn receive_entries(input: &mut impl Read, snapshot: &mut Snapshot) ->
                 Ok(Some(Arc::new(Content { names, ..Content::default() })))
             }
         };
-        snapshot.entries.insert((path, part), entry);
+        entries.replace((path, part), Some(entry));
     }
     Some(())
 }
 
-pub(super) const NOT_READ: &str = "not read yet";
+/// The reason why a value is unknown, if it has not arrived in time.
+pub const NOT_READ: &str = "not read yet";
 
 /// Formats the error of a function call. `subject` comes from the template, so it is shortened and escaped.
-pub(super) fn unknown(subject: &str, why: &str) -> String {
+#[must_use]
+pub fn unknown(subject: &str, why: &str) -> String {
     format!("{:.200}: {why}", subject.escape_debug().to_string())
 }
 
@@ -140,14 +163,16 @@ mod tests {
             ("/c", Part::Data, Ok(None)),
             ("/d", Part::Names, Err("no permission".to_owned())),
         ];
-        let entries = entries.into_iter().map(|(path, part, entry)| ((path.to_owned(), part), entry)).collect();
-        let snapshot = Snapshot { entries, view: None };
+        let mut sent = Entries::default();
+        for (path, part, entry) in entries {
+            sent.replace((path.to_owned(), part), Some(entry));
+        }
         let dropped = ("/dropped".to_owned(), Part::Data);
-        let mut copy = Snapshot::default();
-        copy.entries.insert(dropped.clone(), Ok(None));
+        let mut copy = Entries::default();
+        copy.replace(dropped.clone(), Some(Ok(None)));
         let mut message = Vec::new();
-        send_entries(&mut message, &snapshot, snapshot.entries.keys().chain([&dropped])).unwrap();
+        send_entries(&mut message, &sent, &mut sent.keys().chain([&dropped])).unwrap();
         receive_entries(&mut &message[..], &mut copy).unwrap();
-        assert!(copy.entries == snapshot.entries);
+        assert!(copy == sent);
     }
 }
