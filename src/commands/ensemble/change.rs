@@ -248,7 +248,7 @@ fn steps_to_remove(roster: &Roster, next: &Members, id: ServerId, options: &Shar
     }
     let mut steps = Vec::new();
     if roster.leader == Some(id) {
-        steps.push(format!("Move the leadership away from server {id}: run `paddock transfer-leader` on its host, or restart it."));
+        steps.push(format!("Move the leadership away from server {id}: restart it, or run `paddock transfer-leader --config FILE` there."));
     }
     steps.push(edit);
     steps.push(restart_step(roster, None, id, options));
