@@ -75,7 +75,6 @@ pub struct ServerChecks {
 }
 
 /// Runs the action and prints its report. The exit status is 0 if it is safe to continue, 1 if not, and 2 for invalid arguments.
-#[must_use]
 pub fn run(action: &Action, checks: ServerChecks) -> ExitCode {
     let common = action.common();
     let report = Plan::new(common).and_then(|plan| match action {
