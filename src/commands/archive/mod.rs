@@ -2,7 +2,7 @@
 //!
 //! `archiver` reads the members' change feed (`feed`) and writes it to a `store` in segments, and `base` adds periodic snapshots. `catalog`
 //! indexes the objects by name, and `retention` removes old ones. `reader` rebuilds the state at a point in time, and `report` lists and
-//! verifies the archive. `owner` stops other ensembles from writing to it. docs/operating/archive.md describes the layout.
+//! verifies the archive. `owner` stops other ensembles from writing to it. docs/internals/storage-details.md describes the layout.
 //!
 //! The archiver is a separate process, and members retain no log for it. A slow target can therefore cause a gap in the archive, but never
 //! delays a client's write.
