@@ -254,7 +254,7 @@ pub(super) const TABLE: &[Section] = sections! {
         /// Makes new sessions local to one server.
         "localSessionsEnabled": Is("false"), Restart + Voters, ensemble.local_sessions_enabled = strict_bool;
         /// A local session becomes global when it creates an ephemeral znode.
-        "localSessionsUpgradingEnabled": Is("false"), Restart, ensemble.local_sessions_upgrading_enabled = strict_bool;
+        "localSessionsUpgradingEnabled": Is("false"), Restart + Voters, ensemble.local_sessions_upgrading_enabled = strict_bool;
         /// Binds the quorum and election ports to all addresses.
         "quorumListenOnAllIPs": Is("false"), Restart, peers.listens_on_all_ips = strict_bool;
         /// Allows several addresses in `server.N`, separated by vertical bars.

@@ -144,6 +144,15 @@ fn a_shared_key_changes_its_announced_value() {
 }
 
 #[test]
+fn voters_compare_both_keys_for_local_sessions() {
+    let settings = shared_settings(&defaults());
+    for key in ["localSessionsEnabled", "localSessionsUpgradingEnabled"] {
+        let agreement = settings.iter().find(|setting| setting.key == key).map(|setting| setting.agreement);
+        assert_eq!(agreement, Some(Agreement::Voters), "{key}");
+    }
+}
+
+#[test]
 fn no_password_or_hash_is_announced() {
     let mut config = defaults();
     let secrets = Vec::from_iter(names().filter(|name| name.to_lowercase().ends_with("password") || name.ends_with("Digest")));
