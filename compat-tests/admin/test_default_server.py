@@ -5,7 +5,7 @@ import pathlib
 import subprocess
 
 import pytest
-from testkit import HOST, digest, run_paddock
+from testkit import HOST, certificates, digest, run_paddock
 from testkit.namespaces import OWN_HOST
 
 pytestmark = pytest.mark.isolated(*OWN_HOST)
@@ -58,6 +58,22 @@ def test_the_file_of_the_package_is_the_last_resort(rig, tmp_path):
     listed = run("sessions")
     assert " plaintext\n" in listed.stdout
     assert hex(session) in listed.stdout and NOTICE not in listed.stderr, "an open default port takes precedence"
+
+
+@pytest.mark.parametrize("is_https", [False, True])
+def test_the_local_socket_of_the_package_replaces_its_default_port(rig, is_https):
+    settings = {"admin.serverPort": None}
+    if is_https:
+        settings |= {"admin.forceHttps": "true", "ssl.quorum.keyStore.location": certificates.Authority(rig.folder, "ca").issue("zk").pem}
+    packaged = rig.server(settings)
+    PACKAGE_FILE.write_text(packaged.config_text())
+    session = rig.client(packaged).session[0]
+    run("cli", "--server", packaged.address, "setAcl", "/", "ip:192.0.2.1:cdrwa")
+
+    assert "standalone" in run("transfer-leader", code=1).stderr, "the command is authorized, but there is no other member"
+    run("expire-session", session, "--admin-server", HOST, code=1)
+    for command in (["top"], ["sessions"], ["status", "--ensemble"], ["changes", "--no-follow"], ["expire-session", session]):
+        assert NOTICE in run(*command).stderr, command
 
 
 def test_a_client_port_leads_only_to_its_own_admin_server(rig):

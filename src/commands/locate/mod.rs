@@ -8,6 +8,7 @@ pub(super) mod feed_members;
 mod local;
 mod options;
 mod other_port;
+mod package;
 mod rule;
 mod same_ensemble;
 

@@ -13,7 +13,9 @@ use clap::{ArgMatches, FromArgMatches};
 
 use super::options::ServerNeed;
 use super::same_ensemble::{self, EnsembleMatch, MEMBER_LIMIT};
-use super::{ADMIN_VARIABLE, LocateError, PROBE_LIMIT, check_default_client_port, examine, local, named_address, other_port, variable};
+use super::{
+    ADMIN_VARIABLE, LocateError, PROBE_LIMIT, check_default_client_port, examine, local, named_address, other_port, package, variable,
+};
 use crate::admin::identity::ANY_HOST;
 use crate::client::connect_args::{ConnectArguments, SERVER_VARIABLE, SessionArguments};
 use crate::client::sasl_args::SaslArguments;
@@ -149,11 +151,11 @@ impl<'a> ServerSearch<'a> {
         if let Some(path) = file_in_variable().filter(|path| self.agrees_with_variables(path)) {
             return Some(ImpliedFile { path, is_from_variable: true });
         }
+        let path = PathBuf::from(PACKAGE_FILE);
         let uses_default_port = || match self.need {
             ServerNeed::ConnectString | ServerNeed::ClientPort | ServerNeed::EachClientPort => true,
-            _ => self.has_default_admin_port() && is_open(HttpSettings::DEFAULT_PORT),
+            _ => self.has_default_admin_port() && is_open(HttpSettings::DEFAULT_PORT) && !package::replaces_admin_port(&path),
         };
-        let path = PathBuf::from(PACKAGE_FILE);
         (path.exists() && !uses_default_port() && self.agrees_with_variables(&path))
             .then_some(ImpliedFile { path, is_from_variable: false })
     }
