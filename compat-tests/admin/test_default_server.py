@@ -39,7 +39,7 @@ def test_the_file_of_the_package_is_the_last_resort(rig, tmp_path):
         assert "--admin-server" in run(*command, "--server", packaged.address, code=1).stderr
 
     PACKAGE_FILE.write_text(packaged.config_text())
-    with_default_port = (["top"], ["sessions"], ["status", "--ensemble"], ["changes", "--no-follow"])
+    with_default_port = (["top"], ["sessions"], ["status", "--ensemble"], ["changes", "--no-follow"], ["member", "list"])
     for command in (*without_default_port, *with_default_port):
         assert run(*command).stderr.count(NOTICE) == 1, command
     assert NOTICE in json.loads(run("reload", "--json").stderr)["message"]

@@ -104,6 +104,7 @@ def test_every_command_works_and_only_with_credentials(tmp_path, configuration):
     table = Table(site)
     table.expect_refusal(forbidden_cells(site))
     table.expect_success(permitted_cells(site, set(ROWS)))
+    table.expect_success(column("operator without credentials", {"member list"}, site.on_host(site.operator)))
     if configuration is TlsOnly:
         check_other_sources_of_settings(site, table)
         check_access_to_all_data(site, table)

@@ -13,7 +13,7 @@ use paddock_test_ports::free_port;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::launcher::{PADDOCK, Server};
+use crate::launcher::{PADDOCK, Server, paddock};
 use crate::session::{entry, open_to_all};
 
 /// Only a failing test waits this long. Sessions last longer, so none expires by itself.
@@ -235,6 +235,25 @@ fn the_commands_need_the_authorization_of_the_admin_server() {
     member.says("sessions lock", 2, "expected a znode path");
     member.says("expire-session 0xg", 2, "expected a session id");
     member.says("status --ensemble --server 127.0.0.1:1", 2, "given twice");
+}
+
+#[test]
+fn the_operator_lists_the_members_without_the_credentials_of_a_client() {
+    let mut members = ensemble("enforce.auth.enabled=true\nenforce.auth.schemes=digest\n");
+    members.pop();
+    let file = members[0].server.path("zoo.cfg").display().to_string();
+    eventually(|| {
+        let output = paddock(&["member", "list", "--json", "--config", &file]);
+        let report: Value = serde_json::from_slice(&output.stdout).map_err(|_| String::from_utf8_lossy(&output.stderr).into_owned())?;
+        let listed = report["members"].as_array().expect("a list");
+        let mut roles = Vec::from_iter(listed.iter().filter_map(|member| member["role"].as_str()));
+        roles.sort_unstable();
+        let has_lines = listed.iter().all(|member| member["server_line"].is_string());
+        (has_lines && roles == ["follower", "follower", "leader", "unreachable"]).then_some(()).ok_or_else(|| report.to_string())
+    });
+    let address = format!("127.0.0.1:{}", members[0].client_port);
+    assert_eq!(paddock(&["member", "list", "--server", &address]).status.code(), Some(1));
+    assert_eq!(paddock(&["member", "ok-to-stop", "1", "--config", &file]).status.code(), Some(1));
 }
 
 #[test]

@@ -38,9 +38,17 @@ pub struct MemberArguments {
     pub(super) action: MemberAction,
 }
 
+impl MemberArguments {
+    pub(crate) fn may_use_local_socket(&self) -> bool {
+        matches!(self.action, MemberAction::List(_))
+    }
+}
+
 #[derive(Subcommand, Clone, Debug)]
 pub(super) enum MemberAction {
     /// Prints the members with their addresses, roles and versions.
+    ///
+    /// On a member's host, root and the server's user need no credentials. Give --config, unless the server is the package's.
     List(SharedOptions),
     /// Prints a new server's myid and server lines, waits until it has caught up, and then gives it a vote.
     ///

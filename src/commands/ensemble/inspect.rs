@@ -5,11 +5,17 @@ use std::process::ExitCode;
 use serde::Serialize;
 use serde_json::json;
 
+use super::addresses::{AddressBook, host_of, is_wildcard};
 use super::args::{OneMember, SharedOptions};
 use super::lines::{line_of, warn_of_partial_list};
+use super::reported_role::UNKNOWN;
 use super::roster::{Roster, ServerReply, StopVerdict};
-use super::survey::Surveyor;
+use super::survey::{self, Surveyor};
 use super::{EnsembleError, finish};
+use crate::admin::documents::ensemble::{MemberState, MemberStates};
+use crate::client::servers::Host;
+use crate::commands::locate::ServerArguments;
+use crate::config::{Members, Role};
 use crate::ids::ServerId;
 
 /// One server in the output of `member` and `restart`.
@@ -41,6 +47,26 @@ impl ListedMember {
         }
     }
 
+    fn reported(report: &MemberStates, id: ServerId, state: &MemberState, lines: &Members, address: Option<Host>) -> Self {
+        let line = lines.servers.get(&id);
+        let is_voter = line.map_or(lines.servers.is_empty(), |line| line.role == Role::Participant);
+        let role = report.role(id.0, state, is_voter);
+        let serves = matches!(role, "leader" | "follower" | "observer" | "standalone");
+        let listed_host = line.map(host_of).filter(|host| !is_wildcard(host)).map(str::to_owned);
+        let problem = (!serves).then(|| format!("server {id} is not known to serve clients: its state is {role}"));
+        let is_role = serves || matches!(role, "unreachable" | UNKNOWN);
+        Self {
+            id: id.0,
+            host: listed_host.or_else(|| address.as_ref().map(|address| address.name.clone())),
+            client_address: address.as_ref().map(Host::to_string),
+            role: if is_role { role } else { "not-serving" }.to_owned(),
+            is_voter,
+            version: state.version.as_ref().map(|version| format!("Paddock {version}")),
+            server_line: line.map(|line| line_of(id, line)),
+            problem,
+        }
+    }
+
     fn cells(&self) -> [String; 6] {
         let cell = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         let votes = if self.is_voter { "yes" } else { "no" }.to_owned();
@@ -56,16 +82,60 @@ pub(super) fn table(members: &[ListedMember]) -> String {
     rows.iter().map(|cells| line(cells).trim_end().to_owned() + "\n").collect()
 }
 
-pub(super) fn list(options: &SharedOptions) -> Result<ExitCode, EnsembleError> {
-    let (_, roster) = Surveyor::start(&options.servers)?;
-    if roster.in_sync().is_empty() {
-        roster.require_leader()?;
+/// The result of `member list`.
+struct MemberListing {
+    members: Vec<ListedMember>,
+    lines: Members,
+    /// The local socket does not report the version of the lines.
+    version: Option<i64>,
+}
+
+impl MemberListing {
+    fn from_client_ports(servers: &ServerArguments) -> Result<Self, EnsembleError> {
+        let (_, roster) = Surveyor::start(servers)?;
+        if roster.in_sync().is_empty() {
+            roster.require_leader()?;
+        }
+        let members = roster.ids().into_iter().map(|id| ListedMember::of(&roster, id)).collect();
+        Ok(Self { members, lines: roster.members, version: Some(roster.version) })
     }
-    warn_of_partial_list(&roster.members);
-    let members: Vec<ListedMember> = roster.ids().into_iter().map(|id| ListedMember::of(&roster, id)).collect();
-    let problems: String = members.iter().filter_map(|member| member.problem.as_ref()).map(|problem| format!("{problem}\n")).collect();
-    let json = json!({ "members": members, "config_version": format!("{:x}", roster.version) });
-    Ok(finish(options.json, &json, &(table(&members) + &problems), ExitCode::SUCCESS))
+
+    /// For an operator whom the client port does not admit. Returns `None` if the local socket cannot be used, or if the local client port
+    /// works, because the survey has then failed for a reason that the operator must see.
+    fn from_local_socket(servers: &ServerArguments) -> Option<Self> {
+        let report: MemberStates = servers.local_report("ensemble")?;
+        let given = servers.client_ports().ok()?;
+        let own = given.first()?.clone();
+        let options = servers.session_options(&given).ok()?;
+        let book = AddressBook { given, is_tls: options.transport.is_tls(), ..AddressBook::default() };
+        // A reply without a problem means that the port works.
+        survey::ask(&own, options).problem?;
+        let lines = match &report.configuration {
+            Some(text) => Members::parse(text.as_bytes()).ok()?.0,
+            None => Members::default(),
+        };
+        let listed = |(&id, state): (&i64, &MemberState)| {
+            let address = if id == report.server_id { Some(own.clone()) } else { book.guess(&lines, ServerId(id)) };
+            ListedMember::reported(&report, ServerId(id), state, &lines, address)
+        };
+        let members = report.states.iter().map(listed).collect();
+        Some(Self { members, lines, version: None })
+    }
+}
+
+pub(super) fn list(options: &SharedOptions) -> Result<ExitCode, EnsembleError> {
+    let MemberListing { members, lines, version } = match MemberListing::from_client_ports(&options.servers) {
+        Err(EnsembleError::Failed(why)) => MemberListing::from_local_socket(&options.servers).ok_or(EnsembleError::Failed(why))?,
+        surveyed => surveyed?,
+    };
+    let problems: Vec<&str> = members.iter().filter_map(|member| member.problem.as_deref()).collect();
+    if problems.len() == members.len() {
+        return Err(EnsembleError::Failed(format!("no member serves clients as the leader: {}", problems.join("; "))));
+    }
+    warn_of_partial_list(&lines);
+    let json = json!({ "members": members, "config_version": version.map(|version| format!("{version:x}")) });
+    let text = problems.iter().fold(table(&members), |text, problem| text + problem + "\n");
+    Ok(finish(options.json, &json, &text, ExitCode::SUCCESS))
 }
 
 pub(super) fn ok_to_stop(OneMember { id, options }: &OneMember) -> Result<ExitCode, EnsembleError> {

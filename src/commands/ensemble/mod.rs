@@ -2,7 +2,8 @@
 //!
 //! Both are ordinary clients of every member's client port, so they also work with ZooKeeper and with older releases. `survey` asks the
 //! servers, and `roster`, `addresses` and `lines` make the decisions without I/O. A member counts towards a quorum only if it has just
-//! completed a `sync`, so a wrong or unreachable address can block a step, but never permit one.
+//! completed a `sync`, so a wrong or unreachable address can block a step, but never permit one. Only `member list`, which
+//! permits nothing, may use the local socket instead.
 
 mod addresses;
 mod args;
@@ -11,6 +12,7 @@ mod change;
 mod fixtures;
 mod inspect;
 mod lines;
+pub(super) mod reported_role;
 mod restart;
 mod roster;
 mod survey;

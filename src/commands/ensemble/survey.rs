@@ -128,7 +128,7 @@ impl<'a> Surveyor<'a> {
     }
 }
 
-fn ask(host: &Host, options: Options) -> ServerReply {
+pub(super) fn ask(host: &Host, options: Options) -> ServerReply {
     let mut reply = ServerReply::new(host.clone());
     let transport = options.transport.clone();
     read_status(&mut reply, &words::ask_host(host, &transport, "srvr"));

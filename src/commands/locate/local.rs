@@ -12,7 +12,7 @@ use crate::client::connect_args::ConnectArguments;
 use crate::client::servers::Host;
 use crate::client::target::{self, LocalServer, Usage};
 use crate::client::transport::Transport;
-use crate::config::Config;
+use crate::config::{Config, HttpSettings};
 use crate::server::tls_options;
 use crate::time_limit;
 
@@ -27,8 +27,18 @@ pub(crate) fn local_socket(data_dir: &Path) -> Result<Address, String> {
     Ok(Address::local(data_dir, local_access::connect))
 }
 
+/// Like [`local_socket`], but refuses the settings of another host, whose `dataDir` may exist here too.
+pub(super) fn socket_of(settings: &Config) -> Result<Address, String> {
+    let admin = bound_host(settings.http.address.as_deref(), settings.http.port.unwrap_or(HttpSettings::DEFAULT_PORT));
+    let client = LocalPorts::of(settings).choose(false).map(|(host, _)| host);
+    match admin.into_iter().chain(client).find(is_elsewhere) {
+        Some(host) => Err(format!("{host} is on another host")),
+        None => local_socket(&settings.storage.data_dir),
+    }
+}
+
 /// Whether `host` is known to be another machine, as in a `zoo.cfg` that was copied from there.
-pub(super) fn is_elsewhere(host: &Host) -> bool {
+fn is_elsewhere(host: &Host) -> bool {
     !target::is_loopback(&host.name) && host.resolve().is_ok_and(|addresses| !addresses.iter().any(is_on_this_host))
 }
 

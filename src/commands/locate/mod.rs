@@ -242,9 +242,7 @@ fn address_in(file: &Path, examined: &Examined, session: &SessionArguments) -> R
     let bound = bound_host(http.address.as_deref(), port);
     let mut obstacle = None;
     if !http.enabled || variable(AUTHORIZATION).is_none() {
-        let client = LocalPorts::of(&examined.config).choose(false).map(|(host, _)| host);
-        let remote = bound.iter().chain(&client).find(|host| local::is_elsewhere(host));
-        match remote.map_or_else(|| local_socket(&examined.config.storage.data_dir), |host| Err(format!("{host} is on another host"))) {
+        match local::socket_of(&examined.config) {
             Ok(address) => return Ok(address),
             Err(why) if http.enabled => obstacle = Some(why),
             Err(why) => {

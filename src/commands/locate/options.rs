@@ -5,11 +5,13 @@
 use std::ops::Deref;
 use std::path::Path;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use clap::builder::Resettable;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
+use serde::de::DeserializeOwned;
 
-use super::{ConfigOption, LocateError, examine, local};
+use super::{ConfigOption, LocateError, examine, local, same_ensemble};
 use crate::client::connect_args::SessionArguments;
 use crate::client::servers::{self, Host};
 use crate::client::session;
@@ -56,6 +58,8 @@ impl ServerNeed {
     }
 }
 
+/// The read timeout for a report, for which the server may wait for its peers.
+const REPORT_LIMIT: Duration = Duration::from_secs(60);
 /// The commands whose results are JSON in any case.
 const PRINTS_JSON: [&str; 3] = ["changes", "watch", "elect"];
 
@@ -74,6 +78,12 @@ pub(crate) struct ServerArguments {
 impl ServerArguments {
     pub(crate) fn zoo_cfg(&self) -> Option<&Path> {
         self.config.path()
+    }
+
+    /// Requests a report from the local socket. Returns `None` without a `zoo.cfg`, or if this process cannot use the socket.
+    pub(crate) fn local_report<T: DeserializeOwned>(&self, command: &str) -> Option<T> {
+        let socket = local::socket_of(&examine(self.zoo_cfg()?).ok()?.config).ok()?;
+        same_ensemble::ask(&socket, command, REPORT_LIMIT)
     }
 
     /// Returns at least one address. `rule` has already translated `--admin-server` into `--server`.

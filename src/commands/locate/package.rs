@@ -7,9 +7,10 @@ use std::path::Path;
 
 use rustix::fs::Access;
 
-use super::{ADMIN_DEFAULT, PROBE_LIMIT, examine, same_ensemble};
+use super::{ADMIN_DEFAULT, LocalPorts, PROBE_LIMIT, examine, same_ensemble};
 use crate::admin::identity::{ServerIdentity, directory_id};
 use crate::client::admin_server::Address;
+use crate::client::servers;
 use crate::client::tls_args::TlsArguments;
 use crate::config::{Config, HttpSettings};
 use crate::storage::directory::VERSION_DIR;
@@ -36,4 +37,10 @@ pub(super) fn replaces_admin_port(file: &Path) -> bool {
         // An HTTPS port may answer only to a certificate.
         None => http.enabled && http.force_https && http.port.is_none_or(|port| port == HttpSettings::DEFAULT_PORT),
     }
+}
+
+/// Whether the caller operates the server of `file`, and no other server has the default client port.
+pub(super) fn replaces_client_port(file: &Path, is_port_open: bool) -> bool {
+    let Some((settings, _)) = operated_server(file) else { return false };
+    !is_port_open || LocalPorts::of(&settings).choose(false).is_some_and(|(host, _)| host.port == servers::DEFAULT_PORT)
 }

@@ -153,6 +153,7 @@ impl<'a> ServerSearch<'a> {
         }
         let path = PathBuf::from(PACKAGE_FILE);
         let uses_default_port = || match self.need {
+            _ if self.name == "member list" => !package::replaces_client_port(&path, is_open(servers::DEFAULT_PORT)),
             ServerNeed::ConnectString | ServerNeed::ClientPort | ServerNeed::EachClientPort => true,
             _ => self.has_default_admin_port() && is_open(HttpSettings::DEFAULT_PORT) && !package::replaces_admin_port(&path),
         };

@@ -13,8 +13,7 @@ use serde_json::json;
 
 use super::admin_request;
 use super::top::printable;
-use crate::admin::documents::QueryOutcome;
-use crate::admin::documents::ensemble::{LearnerState, MemberState, MemberStates};
+use crate::admin::documents::ensemble::{MemberState, MemberStates};
 use crate::admin::reached_limit::ReachedLimit;
 use crate::admin::tolerance::{self, CheckOutcome, CheckedPair};
 use crate::admin::top::printable_json;
@@ -22,6 +21,7 @@ use crate::client::servers::Host;
 use crate::client::tls_args::TlsArguments;
 use crate::client::transport::Transport;
 use crate::client::words::{self, Answer};
+use crate::commands::ensemble::reported_role::UNKNOWN;
 use crate::commands::locate::{ADMIN_VARIABLE, AdminArguments, bound_host};
 use crate::config::{HostPort, Members};
 use crate::console;
@@ -32,8 +32,6 @@ use crate::zab::QuorumVerifier;
 
 const DEGRADED: u8 = 3;
 const NO_QUORUM: u8 = 4;
-/// The role of a member that may be serving, but that no server can report on.
-const UNKNOWN: &str = "unknown";
 /// The findings of a serving voter that threaten the quorum. Findings such as `no-quorum` are missing, because the roles already show
 /// those problems, and the findings outlast them by a few seconds.
 const THREATS: [Code; 5] = [Code::ListenFailed, Code::DuplicateMyid, Code::MembershipMismatch, Code::DiskStalled, Code::FrequentElections];
@@ -166,20 +164,6 @@ impl MemberStates {
         leaders.find(|(id, _)| self.leader_id.is_none_or(|leader| leader == **id)).map(|(_, state)| state)
     }
 
-    /// The leader and observer masters ping their learners twice a tick, but both ends keep a silent connection until `syncLimit`.
-    fn is_short(&self, silence_ms: i64) -> bool {
-        silence_ms / 2 <= self.tick_time
-    }
-
-    fn is_recent(&self, learner: &LearnerState) -> bool {
-        self.is_short(learner.silence_ms)
-    }
-
-    /// Whether the reporting server has recently heard from its leader.
-    fn hears_leader(&self) -> bool {
-        self.leader_silence_ms.is_some_and(|ms| self.is_short(ms))
-    }
-
     /// Whether the leader can count this member's acknowledgements. A follower may not yet know that the leader has dropped it.
     fn is_counted(&self, row: &Row) -> bool {
         let learner = self.leader_state().map(|leader| leader.learners.get(&row.id));
@@ -192,22 +176,8 @@ impl MemberStates {
     fn row(&self, id: i64, state: &MemberState, members: &Members, verifier: &QuorumVerifier) -> Row {
         let member = members.servers.get(&ServerId(id));
         let is_voter = verifier.is_participant(ServerId(id));
-        let learner = self.states.values().filter_map(|state| state.learners.get(&id)).find(|learner| self.is_recent(learner));
-        let has_leader_view = self.states.values().any(MemberState::is_leader);
-        let role = match (state.mode.as_deref(), state.silence, learner) {
-            (Some("waiting" | "healing"), ..) => "recovering",
-            (Some("differs"), ..) => "diverged",
-            (Some(mode), ..) => mode,
-            (_, Some(QueryOutcome::Late), _) => "unresponsive",
-            (.., Some(learner)) if !learner.is_synced => "synchronizing",
-            (.., Some(_)) if is_voter => "follower",
-            (.., Some(_)) => "observer",
-            _ if self.leader_id == Some(id) && self.hears_leader() => "leader",
-            (_, Some(QueryOutcome::Unreachable), _) => "unreachable",
-            _ if self.leader_id == Some(id) => "unresponsive",
-            _ if has_leader_view && is_voter => "disconnected",
-            _ => UNKNOWN,
-        };
+        let learner = self.recent_learner(id);
+        let role = self.role(id, state, is_voter);
         let address = member.and_then(|member| member.addresses.first());
         Row {
             id,
@@ -384,6 +354,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
+    use crate::admin::documents::ensemble::LearnerState;
 
     fn read_states(states: [(i64, Value); 3]) -> BTreeMap<i64, MemberState> {
         states.into_iter().map(|(id, state)| (id, serde_json::from_value(state).expect("a valid state"))).collect()

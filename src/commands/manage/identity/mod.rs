@@ -92,6 +92,7 @@ impl ServiceUser {
             | ProgramCommand::Switch(_)
             | ProgramCommand::Config(_) => nothing,
             ProgramCommand::Cli(_) | ProgramCommand::Bench(_) | ProgramCommand::Tool(_) | ProgramCommand::Archive(_) => nothing,
+            ProgramCommand::Member(member) if member.may_use_local_socket() => using(DataUse::Asks, &[]),
             // `restart` runs the operator's command, which needs the caller's identity.
             ProgramCommand::Member(_) | ProgramCommand::Restart(_) => nothing,
             ProgramCommand::Version { .. } | ProgramCommand::Completions(_) | ProgramCommand::Man(_) => nothing,
