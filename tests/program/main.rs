@@ -16,6 +16,7 @@ mod missing_source;
 mod offline;
 mod operator;
 mod permissions;
+mod printed_commands;
 mod process;
 #[path = "../released/records.rs"]
 #[expect(dead_code, reason = "only one release's data directories are needed here")]

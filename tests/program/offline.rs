@@ -267,6 +267,18 @@ fn configure(dir: &TempDir, is_member: bool) {
     fs::write(dir.path().join("zoo.cfg"), text).expect("writable");
 }
 
+#[test]
+fn the_status_command_after_a_new_ensemble_names_the_configuration() {
+    let dir = server("member");
+    configure(&dir, true);
+    let file = dir.path().join("zoo.cfg").display().to_string();
+    let repair = format!("repair --config {file} --force-new-ensemble --yes --accept-loss");
+    let status = format!("`paddock status --config {file}`");
+    assert_ends(&dir, &repair, 0, &status);
+    // The survivor is now a quorum by itself, so a repetition is refused.
+    assert_ends(&dir, &repair, 1, &status);
+}
+
 /// Starts a server with the `zoo.cfg` in `dir`, and waits for its client port.
 fn start(dir: &TempDir) -> Server<PathBuf> {
     let mut server = Server::launch(dir.path().to_owned(), "");

@@ -1,7 +1,7 @@
 //! `paddock restore --path`: restores an earlier state of one subtree into a live ensemble, using ordinary client requests.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
@@ -15,6 +15,7 @@ use crate::commands::history::past::{Past, place_of};
 use crate::commands::locate::{ADMIN_VARIABLE, IsServerFromVariable, check_restore_target};
 use crate::commands::outcome::{BackupError, BackupReport, Result, printable};
 use crate::console;
+use crate::console::quoting::quoted;
 use crate::history::removed::SYSTEM;
 use crate::history::{Moment, Subtree};
 use crate::ids::Zxid;
@@ -76,8 +77,39 @@ fn to_restore(subtree: Subtree, root: &str) -> (BTreeMap<String, PastZnode>, usi
     (znodes, ephemerals)
 }
 
+fn path_option(name: &str, path: &Path) -> String {
+    format!("{name} {}", quoted(&path.to_string_lossy()))
+}
+
+/// The TLS and SASL options for a printed command, without passwords.
+fn connection_options(own: &SubtreeArguments) -> String {
+    let connect = &own.session.connect;
+    connect.tls.command_line() + &connect.sasl.command_line()
+}
+
+/// The command that shows the history of `path` in the source of this restore.
+fn history_command(arguments: &RestoreArguments, urls: Option<&str>, path: &str) -> String {
+    let from = arguments.backup.as_deref().map(|place| path_option("--from", place));
+    let admin = urls.map(|urls| format!("--admin-server {}", quoted(urls)));
+    let config = arguments.config.as_deref().map(|file| path_option("--config", file));
+    let source = from.or(admin).or(config).unwrap_or_default();
+    format!("paddock history {} {source}{}", quoted(path), connection_options(&arguments.subtree))
+}
+
+/// The command that writes the `saved` file back to the servers of this restore.
+fn import_command(arguments: &RestoreArguments, target: &str, saved: &Path) -> String {
+    let connect = &arguments.subtree.session.connect;
+    let servers = match arguments.config.as_deref().filter(|_| !connect.has_server_option()) {
+        Some(file) => path_option("--config", file),
+        None => format!("--server {}", quoted(connect.server())),
+    };
+    let options = connection_options(&arguments.subtree);
+    format!("paddock cli {servers}{options} import --overwrite {} {}", quoted(target), quoted(&saved.to_string_lossy()))
+}
+
 /// Confirms and executes the plan. If the plan overwrites or deletes znodes, first saves them to a file, and returns its path.
-fn write(plan: &Plan, own: &SubtreeArguments, servers: &Servers) -> Result<Option<PathBuf>> {
+fn write(plan: &Plan, arguments: &RestoreArguments, target: &str, servers: &Servers) -> Result<Option<PathBuf>> {
+    let own = &arguments.subtree;
     let steps = " (the changes do not fit in one transaction, so clients will see a partly restored subtree)";
     confirm(plan, &format!("Write this{}?", if plan.is_atomic() { "" } else { steps }), own.yes)?;
     let name = || format!("paddock-replaced-{}-{}.json", times::utc(now_ms()).replace([':', '-'], ""), std::process::id()).into();
@@ -89,7 +121,8 @@ fn write(plan: &Plan, own: &SubtreeArguments, servers: &Servers) -> Result<Optio
                 file.display()
             ))
         })?;
-        console::message(format_args!("paddock: the current subtree is saved in {}, for `paddock cli import`", file.display()));
+        let import = import_command(arguments, target, file);
+        console::message(format_args!("paddock: the current subtree is saved in {}. To write it back, run `{import}`", file.display()));
     }
     in_session(servers, |session| plan.write(session, &mut |done, all| console::status(format_args!("{done} of {all} operations"))))?;
     Ok(saved)
@@ -127,12 +160,13 @@ pub(crate) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) 
     let servers = servers_of(&own.session, config.as_ref()).map_err(BackupError::Arguments)?;
     let urls = own.admin_server.clone().or(std::env::var(ADMIN_VARIABLE).ok().filter(|_| config.is_none()));
     let session = &own.session;
+    let history = history_command(arguments, urls.as_deref(), path);
     let wrong = |why: &str| Err(BackupError::Arguments(why.to_owned()));
     let mut past = match (&arguments.backup, &urls, &config) {
         (Some(place), ..) => Past::open(place, session)?,
         (None, None, None) => return wrong("give the history to restore from: SOURCE, --config or --admin-server"),
         _ if moment == Moment::End => {
-            return wrong("give the restore point: --before-zxid, --to-zxid or --to-time. `paddock history` shows it");
+            return wrong(&format!("give the restore point: --before-zxid, --to-zxid or --to-time. `{history}` shows it"));
         }
         (None, Some(urls), _) => Past::open(&place_of(urls, session)?, session)?,
         (None, None, Some(paths)) => Past::of_server(paths)?,
@@ -150,7 +184,7 @@ pub(crate) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) 
     let (znodes, ephemerals) = to_restore(subtree, path);
     if znodes.is_empty() {
         let state = if ephemerals > 0 { "was ephemeral" } else { "did not exist" };
-        return Err(BackupError::new(format!("{path} {state} {moment}. `paddock history` shows when it was created and deleted")));
+        return Err(BackupError::new(format!("{path} {state} {moment}. `{history}` shows when it was created and deleted")));
     }
     console::status("comparing");
     let options = Options { prunes: own.prune, raises_counters: !own.skip_counters };
@@ -173,7 +207,7 @@ pub(crate) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) 
     if !plan.is_empty() {
         in_session(&servers, |session| plan.try_out(session)).map_err(|error| BackupError::new(format!("nothing was written: {error}")))?;
     }
-    let saved = if own.dry_run || plan.is_empty() { None } else { write(&plan, own, &servers)? };
+    let saved = if own.dry_run || plan.is_empty() { None } else { write(&plan, arguments, target, &servers)? };
     let text = match own.dry_run {
         _ if plan.is_empty() => format!("{target} already has everything that {path} had {moment}: nothing to do\n"),
         true => "the changes can be applied if quotas and space allow; nothing was written because of --dry-run\n".to_owned(),

@@ -13,6 +13,7 @@ use crate::commands::offline::args::RepairArguments;
 use crate::commands::offline::failure::{CORRUPT, OK, ToolError};
 use crate::config::{EnsembleSettings, Member, Members, Role, with_dynamic_file};
 use crate::console::identity::as_caller;
+use crate::console::quoting::quoted;
 use crate::console::{guarded, new_file};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::storage::epoch_file::{ACCEPTED_EPOCH, CURRENT_EPOCH, Epochs};
@@ -36,14 +37,16 @@ pub(super) fn run(
         let text = "--force-new-ensemble is for a member of an ensemble, but this configuration has no server.N lines that make it one";
         return Err(ToolError::Arguments(text.to_owned()));
     };
+    // Without the file, the command would try the default port without TLS.
+    let status_command = format!("paddock status --config {}", quoted(&file.to_string_lossy()));
     let mut members = ensemble.members.clone();
-    let mut absent = absent_members(&members, own)?;
+    let mut absent = absent_members(&members, own, &status_command)?;
     let last = match diagnosis::diagnose(fs, change.place)? {
         Diagnosis::Intact(found) => {
             // Also check the membership in the config znode, because a generated or read-only configuration file misses reconfigurations.
             let logged = found.tree.get(CONFIG).and_then(|znode| Members::parse(&znode.data()?).ok());
             if let Some((newer, _)) = logged.filter(|(_, version)| ensemble.reconfig_enabled && *version > ensemble.config_version) {
-                absent.extend(absent_members(&newer, own)?);
+                absent.extend(absent_members(&newer, own, &status_command)?);
                 members.servers.extend(newer.servers);
             }
             found.report.last_zxid
@@ -86,7 +89,7 @@ pub(super) fn run(
     let alone = Members { servers: [(own, Member { role: Role::Participant, ..member.clone() })].into(), ..Members::default() };
     as_caller(|| write_members(fs, &file, &text, &alone, ensemble.reconfig_enabled.then_some(epoch)))?;
     report.done();
-    print_next_steps(ensemble, &others, &change.copies()?, report)?;
+    print_next_steps(ensemble, &others, &change.copies()?, &status_command, report)?;
     Ok(OK)
 }
 
@@ -107,6 +110,7 @@ fn print_next_steps(
     ensemble: &EnsembleSettings,
     others: &BTreeSet<ServerId>,
     copies: &Path,
+    status_command: &str,
     report: &mut RepairReport<'_, '_>,
 ) -> std::io::Result<()> {
     let growth = match ensemble.reconfig_enabled {
@@ -115,7 +119,7 @@ fn print_next_steps(
     };
     report.say("Next steps:")?;
     report.say(&format!("1. Keep {} off until their data is removed, because they can form a second ensemble.", names(others)))?;
-    report.say("2. Start this server, and check that `paddock status` prints `Mode: leader`.")?;
+    report.say(&format!("2. Start this server, and check that `{status_command}` prints `Mode: leader`."))?;
     report.say(&format!("3. Add empty servers with new IDs: {growth}."))?;
     report.finish(true, &format!("This server is now the only member. The original files are in {}.", copies.display()), Some(copies))
 }
@@ -130,13 +134,13 @@ pub(super) fn accepts_connections(member: &Member) -> bool {
 }
 
 /// Returns the other members whose election port accepts no connection, or fails if the remaining members are a quorum.
-fn absent_members(members: &Members, own: ServerId) -> Result<BTreeSet<ServerId>, ToolError> {
+fn absent_members(members: &Members, own: ServerId, status_command: &str) -> Result<BTreeSet<ServerId>, ToolError> {
     let is_available = |sid: &ServerId| *sid == own || accepts_connections(&members.servers[sid]);
     let (available, absent): (BTreeSet<ServerId>, BTreeSet<ServerId>) = members.servers.keys().copied().partition(is_available);
     if crate::replica::configuration(members, 0).verifier.contains_quorum(&available) {
         return Err(ToolError::Unfit(format!(
-            "nothing was changed, because this server and the reachable members are a quorum ({}). Start this server, and run `paddock \
-             status` if it does not serve",
+            "nothing was changed, because this server and the reachable members are a quorum ({}). Start this server, and run \
+             `{status_command}` if it does not serve",
             names(&available)
         )));
     }

@@ -23,8 +23,8 @@ pub(super) fn run(
 ) -> Result<u8, ToolError> {
     let data_dir: &Path = &settings.storage.data_dir;
     if !settings.ensemble.is_member {
-        let text = "--give-up is for a member of an ensemble: a standalone server does not wait for other servers. Run `paddock \
-            repair` without it";
+        let text = "--give-up is for a member of an ensemble: a standalone server does not wait for other servers. Run the \
+            command without --give-up";
         return Err(ToolError::Arguments(text.to_owned()));
     }
     if !data_dir.is_dir() {
