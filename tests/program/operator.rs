@@ -257,6 +257,27 @@ fn the_operator_lists_the_members_without_the_credentials_of_a_client() {
 }
 
 #[test]
+fn a_stopped_server_in_a_list_does_not_hide_the_result_of_another() {
+    let member = Member::start(1, "");
+    member.awaits("status --ensemble", 0, "A standalone server");
+    let down = format!("127.0.0.1:{}", free_port());
+    let admin = format!("127.0.0.1:{}", member.admin_port);
+    let admins = format!("{admin},{down}");
+    let clients = format!("127.0.0.1:{},{down}", member.client_port);
+    for (words, result) in [
+        (vec!["status", "--admin-server", admins.as_str()], "Mode: standalone"),
+        (vec!["status", "--json", "--admin-server", admins.as_str()], down.as_str()),
+        (vec!["scrub", "--server", clients.as_str()], "files and tree are intact"),
+    ] {
+        let output = Command::new(PADDOCK).args(&words).env("PADDOCK_ADMIN_SERVER", &admin).output().expect("the binary runs");
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{words:?}: {errors}");
+        assert!(printed.contains(result) && errors.contains(&down), "{words:?}: {printed}{errors}");
+    }
+}
+
+#[test]
 fn long_lists_are_paged_and_paths_are_escaped_and_truncated() {
     let member = Member::start(1, "maxClientCnxns=0\nforceSync=no\n");
     let mut client = member.client();

@@ -1,18 +1,19 @@
-//! Finds the servers of a command that continues with the others when one fails. A server that cannot be found is one such failure.
+//! Finds the servers of a command that has a result for each of them. A server that cannot be found is one such result.
 
 use std::path::Path;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
-use super::other_port::{NAME_AN_ADMIN_SERVER, admin_server_of_each};
+use super::other_port::{NAME_A_CLIENT_PORT, NAME_AN_ADMIN_SERVER, admin_server_of_each, client_ports_of_each, named_addresses};
 use super::{ADMIN_VARIABLE, AdminArguments, LocateError, examine, named_address, variable};
 use crate::client::admin_server::Address;
 use crate::client::connect_args::SERVER_VARIABLE;
 use crate::client::servers::{self, Host};
 use crate::client::target;
+use crate::client::tls_args::TlsArguments;
 
-/// A client port whose AdminServer was not found.
+/// A named port whose server's other port was not found.
 pub(crate) struct MissingServer {
     pub(crate) host: Host,
     pub(crate) why: String,
@@ -41,6 +42,17 @@ impl EachServer {
         };
         hosts.into_iter().zip(urls).map(address).collect()
     }
+}
+
+/// The client port of each server with one of the AdminServers `urls`.
+pub(crate) fn client_port_of_each(urls: &str, tls: &TlsArguments) -> Result<Vec<Result<Host, MissingServer>>, LocateError> {
+    let session = target::with_variables(tls);
+    let addresses = named_addresses(urls, &session)?;
+    let own_port = |(admin, ports): (&Address, Result<Vec<Host>, String>)| match ports {
+        Ok(mut ports) => Ok(ports.swap_remove(0)),
+        Err(why) => Err(MissingServer { host: admin.host().clone(), why: format!("{why}. {NAME_A_CLIENT_PORT}") }),
+    };
+    Ok(addresses.iter().zip(client_ports_of_each(&addresses, &session)).map(own_port).collect())
 }
 
 /// A file without `dataDir` describes no server, so its default ports would lead to an arbitrary one.

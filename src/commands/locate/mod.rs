@@ -19,7 +19,7 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
-pub(crate) use self::each_server::{EachServer, MissingServer};
+pub(crate) use self::each_server::{EachServer, MissingServer, client_port_of_each};
 pub(crate) use self::failure::{AdminFailure, ON_THE_HOST, explain};
 pub(crate) use self::local::{LocalPorts, bound_host, client_port, local_socket};
 pub(crate) use self::options::ServerArguments;

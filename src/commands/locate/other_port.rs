@@ -16,7 +16,7 @@ use crate::client::target::{self, Usage};
 use crate::client::words::{self, Answer};
 use crate::config::{Examined, HttpSettings, Member};
 
-const NAME_A_CLIENT_PORT: &str = "Give its client port with --server, or its zoo.cfg with --config";
+pub(super) const NAME_A_CLIENT_PORT: &str = "Give its client port with --server, or its zoo.cfg with --config";
 pub(super) const NAME_AN_ADMIN_SERVER: &str = "Give its AdminServer with --admin-server, or run the command on its host with --config";
 
 /// Asks all servers at once, so that the unreachable ones cost one timeout together.
@@ -28,12 +28,12 @@ fn in_parallel<S: Sync, T: Send>(servers: &[S], ask: impl Fn(&S) -> T + Sync) ->
     })
 }
 
-/// Fails if no server was found, or if one is missing and `needs_each` is set.
-fn found<T>(outcomes: Vec<Result<T, String>>, needs_each: bool, advice: &str) -> Result<Vec<T>, LocateError> {
+/// Fails if no server was found.
+fn found<T>(outcomes: Vec<Result<T, String>>, advice: &str) -> Result<Vec<T>, LocateError> {
     let failure = outcomes.iter().find_map(|outcome| outcome.as_ref().err()).cloned();
     let found: Vec<_> = outcomes.into_iter().flatten().collect();
     match failure {
-        Some(why) if needs_each || found.is_empty() => Err(LocateError::Config(format!("{why}. {advice}"))),
+        Some(why) if found.is_empty() => Err(LocateError::Config(format!("{why}. {advice}"))),
         _ => Ok(found),
     }
 }
@@ -53,8 +53,8 @@ fn members_at(admin: &Address) -> Vec<MemberIdentity> {
 }
 
 /// The AdminServer URLs of the servers at `hosts`.
-pub(super) fn admin_servers(hosts: &[Host], session: &SessionArguments, needs_each: bool) -> Result<Vec<String>, LocateError> {
-    found(admin_server_of_each(hosts, session), needs_each, NAME_AN_ADMIN_SERVER)
+pub(super) fn admin_servers(hosts: &[Host], session: &SessionArguments) -> Result<Vec<String>, LocateError> {
+    found(admin_server_of_each(hosts, session), NAME_AN_ADMIN_SERVER)
 }
 
 /// For each of `hosts`, its AdminServer URL or why it has none. The URL must be listed in the variable, or use the default port.
@@ -80,9 +80,18 @@ pub(super) fn admin_server_of_each(hosts: &[Host], session: &SessionArguments) -
     hosts.iter().zip(ids).map(url_of).collect()
 }
 
-/// For each of the AdminServers `urls`, the client ports of all members, beginning with its own server.
-pub(super) fn client_ports(urls: &str, session: &SessionArguments, needs_each: bool) -> Result<Vec<Vec<Host>>, LocateError> {
-    let addresses = urls.split(',').map(|url| named_address(url, session)).collect::<Result<Vec<_>, _>>()?;
+/// The AdminServers in a comma-separated list.
+pub(super) fn named_addresses(urls: &str, session: &SessionArguments) -> Result<Vec<Address>, LocateError> {
+    urls.split(',').map(|url| named_address(url, session)).collect()
+}
+
+/// The results of [`client_ports_of_each`] for those of the AdminServers `urls` that answer.
+pub(super) fn client_ports(urls: &str, session: &SessionArguments) -> Result<Vec<Vec<Host>>, LocateError> {
+    found(client_ports_of_each(&named_addresses(urls, session)?, session), NAME_A_CLIENT_PORT)
+}
+
+/// For each AdminServer, the client ports of all members, beginning with its own server, or why they are unknown.
+pub(super) fn client_ports_of_each(addresses: &[Address], session: &SessionArguments) -> Vec<Result<Vec<Host>, String>> {
     let ports_at = |admin: &Address| {
         let origin = admin.origin();
         let members = members_at(admin);
@@ -99,7 +108,7 @@ pub(super) fn client_ports(urls: &str, session: &SessionArguments, needs_each: b
             Err(why) => Err(format!("this command needs the client port of the server at {origin}, but {why}")),
         }
     };
-    found(in_parallel(&addresses, ports_at), needs_each, NAME_A_CLIENT_PORT)
+    in_parallel(addresses, ports_at)
 }
 
 /// The client ports of all members in a `zoo.cfg`. A member whose line has none is assumed to use the port of the file's own server.

@@ -252,27 +252,30 @@ impl<'a> ServerSearch<'a> {
             return Ok(Some(server_option(&[host])));
         }
         if let Some(urls) = self.admin_servers().filter(|_| self.servers().is_none()) {
-            return self.own_client_ports(&urls).map(Some);
+            return if self.need == ServerNeed::EachClientPort { Ok(None) } else { self.own_client_ports(&urls).map(Some) };
         }
         // A health check must ask the local server, and nothing else.
         if self.is_named() || self.is_health_check() {
             return Ok(None);
         }
         match variable(ADMIN_VARIABLE) {
-            Some(urls) if self.skips_default_port() => self.own_client_ports(&urls).map(Some),
+            // This command reports a missing server among its results, so it finds the client ports with `client_port_of_each`.
+            Some(urls) if self.need == ServerNeed::EachClientPort && (self.skips_default_port() || !is_open(servers::DEFAULT_PORT)) => {
+                Ok(Some(format!("--admin-server={urls}")))
+            }
             Some(urls) if !is_open(servers::DEFAULT_PORT) => Ok(self.own_client_ports(&urls).ok()),
             _ => check_default_client_port(tls).map(|()| None),
         }
     }
 
     fn own_client_ports(&self, urls: &str) -> Result<String, LocateError> {
-        let found = other_port::client_ports(urls, &self.session, self.need == ServerNeed::EachClientPort)?;
+        let found = other_port::client_ports(urls, &self.session)?;
         Ok(server_option(&Vec::from_iter(found.iter().filter_map(|members| members.first().cloned()))))
     }
 
     /// For `migrate`, whose `--config` names a file to check, and so does not override the variable.
     fn all_client_ports(&self) -> Result<Option<String>, LocateError> {
-        let of_admin = |urls: &str| Ok(other_port::client_ports(urls, &self.session, false)?.first().map(|hosts| server_option(hosts)));
+        let of_admin = |urls: &str| Ok(other_port::client_ports(urls, &self.session)?.first().map(|hosts| server_option(hosts)));
         if self.servers().is_some() {
             return Ok(None);
         } else if let Some(urls) = self.admin_servers() {
@@ -322,11 +325,11 @@ impl<'a> ServerSearch<'a> {
         if !chroot.is_empty() && self.servers().is_some() {
             return Err(LocateError::Arguments("--server takes no chroot here: give full paths".to_owned()));
         }
-        // This command reports a missing server among its results, so it finds its servers with `EachServer`.
-        if self.name == "reload" {
+        // These commands report a missing server among their results, so they find their servers with `EachServer`.
+        if self.need == ServerNeed::EachAdminServer {
             return Ok(None);
         }
-        let urls = other_port::admin_servers(&hosts, &self.session, self.need == ServerNeed::EachAdminServer)?;
+        let urls = other_port::admin_servers(&hosts, &self.session)?;
         Ok(Some(format!("--admin-server={}", urls.join(","))))
     }
 

@@ -81,7 +81,7 @@ pub(super) struct EnsembleOptions {
     pub(super) is_on: bool,
     /// The AdminServers of the servers. With --ensemble, the first reachable one is used [default: 127.0.0.1:8080].
     #[arg(long, value_name = "URL,…")]
-    admin_server: Option<String>,
+    pub(super) admin_server: Option<String>,
 }
 
 impl EnsembleOptions {

@@ -11,7 +11,8 @@ use super::top::printable;
 use super::{admin_request, examine};
 use crate::admin::documents::ScrubReport;
 use crate::admin::top::printable_json;
-use crate::commands::locate::{AdminArguments, ZooCfg};
+use crate::client::admin_server::Address;
+use crate::commands::locate::{EachServer, MissingServer, ZooCfg};
 use crate::console;
 use crate::storage::RealFileSystem;
 use crate::storage::snapshot_request::{RequestError, SCRUBS};
@@ -42,7 +43,7 @@ pub struct Scrub {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    admin: AdminArguments,
+    servers: EachServer,
 }
 
 /// Waits for the answer of each server, and prints it.
@@ -50,16 +51,15 @@ pub fn scrub(arguments: &Scrub) -> ExitCode {
     if let Some(file) = arguments.config.path() {
         return scrub_by_files(file, arguments.json);
     }
-    let addresses = match arguments.admin.addresses(None) {
+    let addresses = match arguments.servers.addresses(None) {
         Ok(addresses) => addresses,
         Err(error) => return error.report(),
     };
     let mut done = Vec::new();
     let mut status = ExitCode::SUCCESS;
-    for address in &addresses {
-        let answer = admin_request::send_within(std::slice::from_ref(address), "POST", "scrub", SILENCE_MAX);
-        match answer.and_then(|answer| repairs(&answer.to_string())) {
-            Ok(repaired) => done.push((address.origin(), repaired)),
+    for address in addresses {
+        match address.map_err(|MissingServer { why, .. }| why).and_then(scrub_at) {
+            Ok(result) => done.push(result),
             Err(reason) => {
                 status = console::fail(format_args!("a server has not finished a scrub: {}", printable(&reason)), ExitCode::FAILURE);
                 // Stop here, because the next scrub could take a second member out of the quorum.
@@ -69,6 +69,12 @@ pub fn scrub(arguments: &Scrub) -> ExitCode {
     }
     let block = |(server, repaired): &(String, Vec<String>)| lines(&format!("{server}: "), repaired);
     console::finish(if arguments.json { to_json(&done) } else { done.iter().map(block).collect() }, status)
+}
+
+/// Returns the server's name, and what it has repaired.
+fn scrub_at(address: Address) -> Result<(String, Vec<String>), String> {
+    let answer = admin_request::send_within(std::slice::from_ref(&address), "POST", "scrub", SILENCE_MAX)?;
+    Ok((address.origin(), repairs(&answer.to_string())?))
 }
 
 /// Requests the scrub through a file in the data directory, so that no AdminServer is needed.

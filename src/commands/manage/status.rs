@@ -19,7 +19,9 @@ use crate::client::target::{self, Usage};
 use crate::client::tls_args::TlsArguments;
 use crate::client::transport::Transport;
 use crate::client::words::{self, Answer};
-use crate::commands::locate::{LocalPorts, LocateError, ZooCfg, client_port, local_socket};
+use crate::commands::locate::{
+    IsServerFromVariable, LocalPorts, LocateError, MissingServer, ZooCfg, client_port, client_port_of_each, local_socket,
+};
 use crate::config::{self, Examined};
 use crate::console;
 use crate::findings::Code;
@@ -50,6 +52,8 @@ Exit codes: 0 all servers are serving, 1 at least one is not, 2 invalid argument
 pub struct Status {
     #[command(flatten)]
     config: ZooCfg,
+    #[command(flatten)]
+    is_server_from_variable: IsServerFromVariable,
     /// The client addresses of the servers. Each one is asked [default: localhost:2181].
     #[arg(long, env = SERVER_VARIABLE, value_name = "HOST:PORT,…")]
     server: Option<String>,
@@ -117,9 +121,14 @@ impl From<String> for NoMode {
     }
 }
 
+/// A client port, and whether to use TLS.
+type StatusPort = (Host, bool);
+
 /// The result of querying one server.
 struct Asked {
     host: Host,
+    /// False if `host` is an AdminServer whose client port was not found.
+    is_client_port: bool,
     is_tls: bool,
     answer: Result<SrvrAnswer, NoMode>,
     /// Whether the port is open, but TLS has failed.
@@ -143,7 +152,11 @@ pub fn status(arguments: &Status) -> ExitCode {
         Ok(ports) => ports,
         Err(error) => return error.report(),
     };
-    let all: Vec<_> = ports.into_iter().map(|(host, is_tls)| Asked::new(host, is_tls, arguments, examined.as_ref())).collect();
+    let query = |port: Result<StatusPort, MissingServer>| match port {
+        Ok((host, is_tls)) => Asked::new(host, is_tls, arguments, examined.as_ref()),
+        Err(missing) => Asked::missing(missing, arguments.tls.is_on()),
+    };
+    let all: Vec<_> = ports.into_iter().map(query).collect();
     for asked in &all {
         if let Some(why) = asked.error() {
             console::error(format_args!("{}: {why}", asked.host));
@@ -163,7 +176,7 @@ pub fn status(arguments: &Status) -> ExitCode {
     if arguments.json {
         return console::finish(printable_json(&json!({"members": Value::from_iter(all.iter().map(Asked::to_json))})), code);
     }
-    let blocks: Vec<_> = all.iter().map(|asked| asked.to_text(!arguments.no_version)).collect();
+    let blocks: Vec<_> = all.iter().filter(|asked| asked.is_client_port).map(|asked| asked.to_text(!arguments.no_version)).collect();
     console::finish(blocks.join("\n"), code)
 }
 
@@ -173,20 +186,28 @@ impl Status {
         !self.no_version && !self.live
     }
 
-    /// Returns the addresses to query, each with a flag that says whether to use TLS.
-    fn ports(&self, examined: Option<&Examined>) -> Result<Vec<(Host, bool)>, LocateError> {
-        let connect = ConnectArguments { server: self.server.clone(), ..ConnectArguments::default() };
-        match examined {
-            Some(examined) => Ok(Vec::from_iter(LocalPorts::of(&examined.config).choose(self.tls.is_on()))),
-            None => {
-                let (hosts, _) = servers::parse(connect.server()).map_err(|error| LocateError::Arguments(error.to_string()))?;
-                Ok(hosts.into_iter().map(|host| (host, self.tls.is_on())).collect())
-            }
+    /// Returns the port of each server to query, or why that port is unknown.
+    fn ports(&self, examined: Option<&Examined>) -> Result<Vec<Result<StatusPort, MissingServer>>, LocateError> {
+        let is_tls = self.tls.is_on();
+        if let Some(examined) = examined {
+            return Ok(Vec::from_iter(LocalPorts::of(&examined.config).choose(is_tls).map(Ok)));
         }
+        let has_server_option = self.server.is_some() && !self.is_server_from_variable.0;
+        if let Some(urls) = self.ensemble.admin_server.as_deref().filter(|_| !has_server_option) {
+            let hosts = client_port_of_each(urls, &self.tls)?;
+            return Ok(hosts.into_iter().map(|host| host.map(|host| (host, is_tls))).collect());
+        }
+        let connect = ConnectArguments { server: self.server.clone(), ..ConnectArguments::default() };
+        let (hosts, _) = servers::parse(connect.server()).map_err(|error| LocateError::Arguments(error.to_string()))?;
+        Ok(hosts.into_iter().map(|host| Ok((host, is_tls))).collect())
     }
 }
 
 impl Asked {
+    fn missing(MissingServer { host, why }: MissingServer, is_tls: bool) -> Self {
+        Self { host, is_client_port: false, is_tls, answer: Err(why.into()), is_denied: false, reach: None, findings: Vec::new() }
+    }
+
     fn new(host: Host, is_tls: bool, arguments: &Status, examined: Option<&Examined>) -> Self {
         let mut findings = Vec::new();
         let connect = ConnectArguments { tls: arguments.tls.clone(), ..ConnectArguments::default() };
@@ -226,7 +247,7 @@ impl Asked {
             findings.retain(|short| local.iter().all(|long| long.rsplit(' ').next() != short.rsplit(' ').next()));
             findings.splice(..0, local);
         }
-        Self { host, is_tls, answer, is_denied, reach, findings }
+        Self { host, is_client_port: true, is_tls, answer, is_denied, reach, findings }
     }
 
     fn error(&self) -> Option<&str> {
