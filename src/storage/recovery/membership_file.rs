@@ -8,7 +8,7 @@ use std::path::Path;
 use bytes::Bytes;
 
 use crate::ids::{Epoch, ServerId};
-use crate::storage::error::StorageError;
+use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
 use crate::storage::names::remove_if_there;
 use crate::storage::{inventory, whole_file};
@@ -23,9 +23,21 @@ pub(crate) struct MembershipFile {
     pub(crate) lines: Bytes,
 }
 
+/// Each leader change waits for this write, and usually changes only the epoch. That change needs one device write instead of five.
 pub(crate) fn store(fs: &dyn FileSystem, snap_dir: &Path, file: &MembershipFile) -> Result<(), StorageError> {
-    let header = format!("currentEpoch={}\nmyid={}\n", file.epoch.0, file.own);
-    whole_file::write(fs, &snap_dir.join(NAME), &[header.as_bytes(), &file.lines, b"\n"].concat())
+    let path = snap_dir.join(NAME);
+    let first_line = format!("currentEpoch={}\n", file.epoch.0);
+    let rest = [format!("myid={}\n", file.own).as_bytes(), &file.lines, b"\n"].concat();
+    let is_same_rest = whole_file::read(fs, &path, BYTES_MAX).is_ok_and(|old| old.get(first_line.len()..) == Some(&rest));
+    // A disk writes one sector atomically. A hard link belongs to a copy of the directory, which must not change.
+    if is_same_rest
+        && let Ok(mut existing) = fs.open_write(&path)
+        && existing.has_one_name()
+    {
+        existing.write_all_at(first_line.as_bytes(), 0).context("write", &path)?;
+        return existing.sync_data().context("sync", &path);
+    }
+    whole_file::write(fs, &path, &[first_line.as_bytes(), &rest].concat())
 }
 
 /// Returns whether the file existed.
@@ -46,6 +58,28 @@ pub(crate) fn read(fs: &dyn FileSystem, snap_dir: &Path) -> Option<MembershipFil
 mod tests {
     use super::*;
     use crate::storage::RealFileSystem;
+
+    #[test]
+    fn a_new_epoch_is_written_in_place_unless_a_copy_shares_the_file() {
+        use std::os::unix::fs::MetadataExt;
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join(NAME);
+        let inode_after = |epoch, lines: &'static str| {
+            let file = MembershipFile { epoch: Epoch(epoch), own: ServerId(2), lines: Bytes::from(lines) };
+            store(&RealFileSystem, dir.path(), &file).expect("writable");
+            assert_eq!(read(&RealFileSystem, dir.path()), Some(file));
+            path.metadata().expect("it exists").ino()
+        };
+        let first = inode_after(8, "server.2=a:1:2");
+        assert_eq!(inode_after(9, "server.2=a:1:2"), first);
+        let longer = inode_after(10, "server.2=a:1:2");
+        assert_ne!(longer, first);
+        assert_ne!(inode_after(11, "server.2=b:1:2"), longer);
+        let copy = tempfile::tempdir_in(dir.path()).expect("a directory");
+        std::fs::hard_link(&path, copy.path().join(NAME)).expect("one file system");
+        inode_after(12, "server.2=b:1:2");
+        assert_eq!(read(&RealFileSystem, copy.path()).map(|file| file.epoch), Some(Epoch(11)));
+    }
 
     #[test]
     fn the_format_is_stable_and_a_corrupt_file_counts_as_missing() {
