@@ -29,12 +29,13 @@ async fn find_due(node: &Node, never_used_ms: i64, most: usize) -> (Vec<String>,
     if !leads {
         return (Vec::new(), Zxid::ZERO);
     }
-    let (frozen, seen) = {
+    let (disk_search, is_on_disk, seen) = {
         let tree = node.shared.tree.read();
-        (tree.freeze(), tree.last_zxid())
+        (tree.search_disk(now_ms), tree.in_memory().is_none(), tree.last_zxid())
     };
-    if let Some(frozen) = frozen {
-        return (tokio::task::spawn_blocking(move || frozen.reapable(now_ms, never_used_ms, most)).await.unwrap_or_default(), seen);
+    if is_on_disk {
+        let Some(search) = disk_search else { return (Vec::new(), seen) };
+        return (tokio::task::spawn_blocking(move || search.run(never_used_ms, most)).await.unwrap_or_default(), seen);
     }
     let mut search = DueSearch::new(now_ms, never_used_ms, most);
     while search.step(&node.shared.tree.read()) {

@@ -40,7 +40,7 @@ impl DueSearch {
                 *next = NodeId(id.0 + 1);
                 let stat = tree.store.stat(id);
                 let kind = tree.rules().kind(stat.ephemeral_owner);
-                if tree.store.child_count(id) == 0 && kind.is_due(self.now_ms - stat.mtime, stat.cversion, self.never_used_ms) {
+                if tree.store.child_count(id) == 0 && kind.due_ms(stat.mtime, stat.cversion, self.never_used_ms) <= self.now_ms {
                     let path = tree.store.path(id);
                     units += path.len() / BYTES_PER_UNIT;
                     self.path_bytes += path.len();
@@ -62,8 +62,8 @@ impl DataTree {
     #[must_use]
     #[cfg(test)]
     pub(crate) fn reapable(&self, now_ms: i64, never_used_ms: i64, most: usize) -> Vec<String> {
-        if let Some(frozen) = self.freeze() {
-            return frozen.reapable(now_ms, never_used_ms, most);
+        if self.in_memory().is_none() {
+            return self.search_disk(now_ms).map(|search| search.run(never_used_ms, most)).unwrap_or_default();
         }
         let mut search = DueSearch::new(now_ms, never_used_ms, most);
         while search.step(self) {}

@@ -46,12 +46,13 @@ pub(crate) enum OwnerKind {
 }
 
 impl OwnerKind {
-    /// Whether a znode without children is due for removal, `idle_ms` after its data was last written.
-    pub(super) fn is_due(self, idle_ms: i64, cversion: i32, never_used_ms: i64) -> bool {
+    /// The first time at which a znode without children, whose data was written at `mtime`, is due for removal. `i64::MAX` means never.
+    pub(super) fn due_ms(self, mtime: i64, cversion: i32, never_used_ms: i64) -> i64 {
         match self {
-            Self::Container => cversion > 0 || never_used_ms != 0 && idle_ms > never_used_ms,
-            Self::Ttl(ttl_ms) => idle_ms > ttl_ms,
-            Self::None | Self::Ephemeral(_) => false,
+            Self::Container if cversion > 0 => i64::MIN,
+            Self::Container if never_used_ms != 0 => mtime.saturating_add(never_used_ms).saturating_add(1),
+            Self::Ttl(ttl_ms) => mtime.saturating_add(ttl_ms).saturating_add(1),
+            Self::Container | Self::None | Self::Ephemeral(_) => i64::MAX,
         }
     }
 }

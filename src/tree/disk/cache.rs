@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use paddock_engine::Engine;
 
 use super::absent::AbsentPaths;
+use super::due::EarliestDue;
 use super::head::Head;
 use super::layer::{Layer, WriteStamps};
 use super::layout::{Ranks, ZnodeRecord};
@@ -36,6 +37,7 @@ pub(in crate::tree) struct DiskState {
     pub(in crate::tree) slots: CacheSlots,
     pub(super) absent: AbsentPaths,
     pub(super) list_passes: ListPasses,
+    pub(super) earliest_due: EarliestDue,
     pub(super) layer: Layer,
     pub(super) stamps: WriteStamps,
     pub(super) ranks: Ranks,
@@ -108,6 +110,7 @@ impl DiskState {
             slots: CacheSlots::default(),
             absent: AbsentPaths::new(cache_bytes),
             list_passes: ListPasses::default(),
+            earliest_due: EarliestDue::unknown(),
             layer: Layer::default(),
             stamps: WriteStamps::new(),
             ranks: Ranks::default(),

@@ -6,13 +6,11 @@ use std::sync::Arc;
 use paddock_engine::{Batch, Engine, EngineView, Visit};
 
 use super::head::Head;
-use super::layout::{self, ACL, DATA, OWNED, ZNODE, ZnodeRecord, expect_intact, path_key};
+use super::layout::{self, ACL, DATA, ZNODE, ZnodeRecord, expect_intact, path_key};
 use crate::tree::acl::{AclId, AclList, AclTable};
 use crate::tree::data_tree::DataTree;
 use crate::tree::digest::node_digest;
 use crate::tree::path;
-use crate::tree::reaping::DUE_BYTES_MAX;
-use crate::tree::stat::{CONTAINER_OWNER, OwnerRules};
 
 /// Receives a znode, and returns whether it wants the next.
 type VisitZnode<'a> = &'a mut dyn FnMut(&str, &ZnodeRecord<'_>) -> bool;
@@ -21,9 +19,8 @@ type VisitZnode<'a> = &'a mut dyn FnMut(&str, &ZnodeRecord<'_>) -> bool;
 pub struct FrozenTree {
     view: Box<dyn EngineView>,
     layer: Batch,
-    engine: Arc<dyn Engine>,
+    pub(super) engine: Arc<dyn Engine>,
     head: Head,
-    rules: OwnerRules,
     _counted: Arc<()>,
 }
 
@@ -36,7 +33,7 @@ impl DataTree {
         self.put_layer(&mut layer);
         let view = disk.engine.view();
         let engine = Arc::clone(&disk.engine);
-        Some(FrozenTree { view, layer, engine, head: self.head(), rules: self.rules(), _counted: Arc::clone(&disk.views) })
+        Some(FrozenTree { view, layer, engine, head: self.head(), _counted: Arc::clone(&disk.views) })
     }
 }
 
@@ -92,7 +89,7 @@ impl FrozenTree {
         }
     }
 
-    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) {
+    pub(super) fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) {
         let mut changes = self.layer.iter_from(from).take_while(|(key, _)| *key < to).peekable();
         let mut goes_on = true;
         self.view.scan(from, to, &mut |key, value| {
@@ -213,24 +210,6 @@ impl FrozenTree {
             });
         }
         size
-    }
-
-    /// Returns up to `most` containers and TTL znodes that may be due for removal, like [`DataTree::reapable`].
-    #[must_use]
-    pub(crate) fn reapable(&self, now_ms: i64, never_used_ms: i64, most: usize) -> Vec<String> {
-        let mut due = Vec::new();
-        let mut path_bytes = 0;
-        // Containers and TTL znodes have negative owner values.
-        self.scan(&layout::number_key(OWNED, CONTAINER_OWNER), &[OWNED + 1], &mut |key, mut value| {
-            let entry = layout::split_number_key(key).zip(layout::take_numbers(&mut value));
-            let ((owner, path), [mtime, cversion, child_count]) = expect_intact(&*self.engine, key, entry);
-            if due.len() < most && child_count == 0 && self.rules.kind(owner).is_due(now_ms - mtime, cversion as i32, never_used_ms) {
-                due.push(path.to_owned());
-                path_bytes += path.len();
-            }
-            due.len() < most && path_bytes < DUE_BYTES_MAX
-        });
-        due
     }
 
     /// Reads every znode, checks its digest against its content, and checks the totals against the head.

@@ -180,7 +180,7 @@ impl DiskState {
     }
 
     /// Adds the deleted znodes to a batch, and then the changed ones, which may replace them.
-    fn put_znodes(&self, store: &Store, batch: &mut Batch) {
+    fn put_znodes(&self, store: &Store, rules: OwnerRules, batch: &mut Batch) {
         let mut key = Vec::new();
         let mut path = Vec::new();
         for (path, tombstone) in &self.layer.deleted {
@@ -207,6 +207,7 @@ impl DiskState {
                 has_child_numbered_ahead: slot.has(CacheFlags::NUMBERED_AHEAD),
             };
             record.put(&path, &mut key, batch);
+            self.earliest_due.note(&record, rules);
             if slot.has(CacheFlags::DATA_CHANGED) && (record.is_apart() || slot.has(CacheFlags::STORED_APART)) {
                 layout::set_path_key(&mut key, DATA, &path);
                 if record.is_apart() { batch.put(&key, store.data(id).unwrap_or_default()) } else { batch.delete(&key) }
@@ -338,7 +339,7 @@ impl DataTree {
             let key = layout::uncounted_key(path);
             if disk.uncounted.contains(path) { batch.put(&key, &[]) } else { batch.delete(&key) }
         }
-        disk.put_znodes(&self.store, batch);
+        disk.put_znodes(&self.store, self.rules(), batch);
         batch.sort();
     }
 }

@@ -11,6 +11,7 @@
 
 mod absent;
 mod cache;
+mod due;
 mod fetch;
 mod frozen;
 mod head;

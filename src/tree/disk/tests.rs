@@ -194,6 +194,31 @@ fn both_stores_agree_despite_evictions_stale_fetches_and_crashes() {
     assert!(evictions > 100 && fetched > 20, "{evictions} evictions, {fetched} fetched");
 }
 
+#[test]
+fn the_engine_is_searched_only_when_a_znode_can_be_due() {
+    let ttl_znode = |path: &'static str, ttl| {
+        let create = records::CreateTtlTxn { path: Some(path.into()), data: None, acl: acl(31), parent_c_version: -1, ttl };
+        (OpCode::CREATE_TTL, Body::CreateTtl(create))
+    };
+    let search = |stores: &Stores, now_ms| stores.disk.search_disk(now_ms).map(|search| search.run(0, 10));
+    let mut stores = Stores::new(0);
+    stores.apply(1, ttl_znode("/late", 1000));
+    assert_eq!(search(&stores, 10), Some(vec![]));
+    stores.apply(1, create("/other", 0));
+    assert_eq!(search(&stores, 1001), None);
+    stores.apply(1, ttl_znode("/early", 100));
+    assert_eq!(search(&stores, 103), None);
+    assert_eq!(search(&stores, 104), Some(vec!["/early".to_owned()]));
+    stores.apply(1, create("/early/child", 0));
+    stores.disk.write_layer();
+    assert_eq!([search(&stores, 105), search(&stores, 106)], [Some(vec![]), None]);
+    stores.apply(1, delete("/early/child"));
+    stores.disk.write_layer();
+    assert_eq!(search(&stores, 107), Some(vec!["/early".to_owned()]));
+    stores.apply(1, delete("/early"));
+    assert_eq!([search(&stores, 108), search(&stores, 1002)], [Some(vec![]), Some(vec!["/late".to_owned()])]);
+}
+
 /// Both stores with these znodes, none of them cached.
 fn cold(cache_bytes: usize, paths: impl IntoIterator<Item = String>, data_len: usize) -> Stores {
     let mut stores = Stores::new(cache_bytes);
