@@ -380,12 +380,13 @@ impl<'a> ReadContext<'a> {
     fn get_all_children_number(&mut self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Failure> {
         let path = records::GetAllChildrenNumberRequest::decode(reader)?.path.ok_or(Failure::Undecodable)?;
         let znode = self.node(&path, perms::READ)?;
-        if self.gaps.is_some() && znode.cached_descendant_count().is_none() {
+        let count = if self.gaps.is_some() { znode.cached_descendant_count() } else { Some(znode.descendant_count()) };
+        let Some(count) = count else {
             self.leave_gap(out.len(), 4, GapContent::Descendants(DescendantCount::new(&path)));
             return Ok(());
-        }
+        };
         // ZooKeeper counts the paths that start with `path` and a slash. For the empty path, that includes the root itself.
-        (znode.descendant_count() as i32 + i32::from(path.is_empty())).encode(out);
+        (count as i32 + i32::from(path.is_empty())).encode(out);
         Ok(())
     }
 

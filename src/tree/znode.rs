@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use super::acl::AclList;
 use super::data_tree::{DataTree, is_long_list};
-use super::disk::ZnodeRecord;
+use super::disk::{CACHED_CHILDREN_MAX, ZnodeRecord};
 use super::memory_tree::MemoryTree;
 use super::stat::StatFields;
 use super::store::{NodeId, ROOT};
-use crate::proto::limits::CHILDREN_PER_QUICK_LIST_MAX;
 use crate::proto::records::data::Stat;
 
 /// A znode in a locked tree. With a disk store, uncached parts are read on demand.
@@ -189,12 +188,12 @@ impl<'a> Znode<'a> {
         }
     }
 
-    /// The number of descendants, if they can be counted quickly without reading the disk.
+    /// The number of descendants, if they are cached and no more than the children of a list that is encoded under the tree's lock.
     #[must_use]
     pub(crate) fn cached_descendant_count(&self) -> Option<usize> {
         match self.cached_id() {
             Some(ROOT) => Some(self.tree.descendants_of_root()),
-            Some(id) => self.tree.cached_descendant_count(id, CHILDREN_PER_QUICK_LIST_MAX as usize),
+            Some(id) => self.tree.cached_descendant_count(id, CACHED_CHILDREN_MAX as usize),
             None => (self.child_count() == 0).then_some(0),
         }
     }

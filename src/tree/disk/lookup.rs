@@ -155,7 +155,7 @@ impl DataTree {
             if count > most || !self.has_cached_children(parent) {
                 return None;
             }
-            pending.extend(self.store.children(parent));
+            pending.extend(self.store.children(parent).filter(|&child| self.child_count(child) > 0));
         }
         Some(count)
     }
