@@ -41,21 +41,61 @@ fn one_step<T>(entries: impl Iterator<Item = (String, T)>) -> Vec<(String, T)> {
     entries.take_while(fits).collect()
 }
 
-/// The data watches, ordered by connection.
-pub(super) fn data_watches(node: &Node) -> impl Iterator<Item = (SessionId, String)> {
+/// Visits the data watches, ordered by connection.
+fn for_each_data_watch(node: &Node, visit: &mut dyn FnMut(SessionId, &str)) {
     let mut after = None;
-    let all = in_steps(move || {
-        let _tree = node.shared.tree.read();
-        let watches = node.shared.watches.lock();
-        // Resolve the slot under the lock, because another connection may have it afterwards.
-        let copy = |(position, path, modes): ((u32, u32), &str, u8)| {
-            (path.to_owned(), (position, node.table.in_slot(position.0).filter(|_| modes & modes::DATA_TABLE != 0)))
-        };
-        let entries = one_step(watches.iter_after(after).map(copy));
-        after = entries.last().map(|(_, (position, _))| *position);
-        entries
+    // A step has its paths in one buffer, and the lengths of these paths for each connection.
+    let mut paths = String::new();
+    loop {
+        let mut connections: Vec<(u32, _, Vec<usize>)> = Vec::new();
+        let mut units = 0;
+        {
+            let _tree = node.shared.tree.read();
+            let watches = node.shared.watches.lock();
+            for (position @ (slot, _), path, modes) in watches.iter_after(after) {
+                // Resolve the slot under the lock, because another connection may have it afterwards.
+                if connections.last().is_none_or(|(last, ..)| *last != slot) {
+                    connections.push((slot, node.table.in_slot(slot), Vec::new()));
+                }
+                if let Some((.., lengths)) = connections.last_mut().filter(|_| modes & modes::DATA_TABLE != 0) {
+                    lengths.push(path.len());
+                    paths.push_str(path);
+                }
+                after = Some(position);
+                units += ENTRY_UNITS + path.len() / BYTES_PER_UNIT;
+                if units >= STEP_UNITS {
+                    break;
+                }
+            }
+        }
+        let mut start = 0;
+        for (_, connection, lengths) in connections {
+            let session = connection.and_then(|connection| Some(connection.session()?.id()));
+            for length in lengths {
+                session.inspect(|&session| visit(session, &paths[start..start + length]));
+                start += length;
+            }
+        }
+        if units < STEP_UNITS {
+            return;
+        }
+        paths.clear();
+    }
+}
+
+pub(super) fn watches_by_session(node: &Node) -> Vec<(SessionId, Vec<String>)> {
+    let mut groups: HashMap<_, Vec<_>> = HashMap::default();
+    for_each_data_watch(node, &mut |session, path| groups.entry(session).or_default().push(path.to_owned()));
+    sorted(groups)
+}
+
+pub(super) fn watches_by_path(node: &Node) -> Vec<(String, Vec<SessionId>)> {
+    let mut groups: HashMap<String, Vec<_>> = HashMap::default();
+    for_each_data_watch(node, &mut |session, path| match groups.get_mut(path) {
+        Some(sessions) => sessions.push(session),
+        None => _ = groups.insert(path.to_owned(), vec![session]),
     });
-    all.filter_map(|(path, (_, connection))| Some((connection?.session()?.id(), path)))
+    sorted(groups)
 }
 
 /// The ephemeral znodes, ordered by session.
@@ -96,13 +136,17 @@ pub(super) fn sessions(node: &Node, is_local: bool) -> impl Iterator<Item = (Arc
     })
 }
 
-/// Groups values by key, sorted and without duplicates. An entry is listed twice if it moves between two steps, for example because its
-/// session reconnects.
+/// Groups values by key, sorted and without duplicates.
 pub(super) fn grouped<K: Ord + Hash, V: Ord>(entries: impl Iterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
     let mut groups: HashMap<K, Vec<V>> = HashMap::default();
     for (key, value) in entries {
         groups.entry(key).or_default().push(value);
     }
+    sorted(groups)
+}
+
+/// Also removes duplicates. An entry is listed twice if it moves between two steps, for example because its session reconnects.
+fn sorted<K: Ord, V: Ord>(mut groups: HashMap<K, Vec<V>>) -> Vec<(K, Vec<V>)> {
     for values in groups.values_mut() {
         values.sort_unstable();
         values.dedup();

@@ -307,11 +307,11 @@ impl ServerView for NodeView {
     }
 
     fn watches_by_session(&self) -> Vec<(SessionId, Vec<String>)> {
-        lists::grouped(lists::data_watches(&self.node))
+        lists::watches_by_session(&self.node)
     }
 
     fn watches_by_path(&self) -> Vec<(String, Vec<SessionId>)> {
-        lists::grouped(lists::data_watches(&self.node).map(|(session, path)| (path, session)))
+        lists::watches_by_path(&self.node)
     }
 
     fn sessions(&self) -> SessionsView {
