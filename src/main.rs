@@ -187,6 +187,7 @@ fn may_need_disk_store(command: &ProgramCommand) -> bool {
         ProgramCommand::Server { arguments, .. } if matches!(&arguments[..], [file] if !Path::new(file).is_file()) => true,
         ProgramCommand::Server { arguments, .. } => load(arguments).is_ok_and(|loaded| loaded.config.storage.store.on_disk),
         ProgramCommand::Archive(arguments) => arguments.rebuilds_tree(),
+        ProgramCommand::Migrate(arguments) => arguments.converts_files(),
         ProgramCommand::Agent(_) | ProgramCommand::Tool(_) | ProgramCommand::Cli(_) | ProgramCommand::Bench(_) => false,
         ProgramCommand::Status(_)
         | ProgramCommand::Top(_)

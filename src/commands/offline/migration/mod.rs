@@ -46,7 +46,9 @@ pub struct MigrateArguments {
 }
 
 impl MigrateArguments {
-    pub(crate) fn converts_files(&self) -> bool {
+    /// Whether the command changes a stopped member's data files.
+    #[must_use]
+    pub fn converts_files(&self) -> bool {
         match self.action {
             MigrateAction::Ensemble(_) => false,
             MigrateAction::Files(_) => true,
