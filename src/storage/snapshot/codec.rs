@@ -69,7 +69,7 @@ const BLOCK_BYTES_MAX: usize = 64 << 20;
 /// A writer that compresses its input.
 pub(super) enum Encoder<W: Write> {
     Plain(W),
-    Gzip(GzEncoder<W>),
+    Gzip(Box<GzEncoder<W>>),
     Snappy { inner: W, block: Vec<u8> },
 }
 
@@ -77,7 +77,7 @@ impl<W: Write> Encoder<W> {
     pub(in crate::storage) fn new(compression: Compression, mut inner: W) -> io::Result<Self> {
         Ok(match compression {
             Compression::None => Self::Plain(inner),
-            Compression::Gzip => Self::Gzip(GzEncoder::new(inner, Level::default())),
+            Compression::Gzip => Self::Gzip(Box::new(GzEncoder::new(inner, Level::default()))),
             Compression::Snappy => {
                 inner.write_all(&XERIAL_MAGIC)?;
                 inner.write_all(&[0, 0, 0, 1, 0, 0, 0, 1])?;

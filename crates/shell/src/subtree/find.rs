@@ -1,6 +1,7 @@
 //! `find`: the znodes of a subtree that meet all conditions.
 
 use glob::Pattern;
+use memchr::memmem::Finder;
 use serde_json::json;
 
 use super::place::RemoteSubtree;
@@ -31,24 +32,20 @@ pub(super) const FIND: Command = Command {
 /// The conditions that a znode must meet.
 struct Conditions<'a> {
     name: Option<Pattern>,
-    value: Option<&'a [u8]>,
+    value: Option<Finder<'a>>,
     is_ephemeral: bool,
     is_leaf: bool,
     larger: Option<i32>,
 }
 
 impl Conditions<'_> {
-    fn met_by(&self, znode: &Znode, path: &str) -> bool {
-        let name = path.rsplit('/').next().unwrap_or_default();
-        let contains = |text: &[u8]| {
-            let data = znode.data.as_deref().unwrap_or_default();
-            text.is_empty() || data.windows(text.len()).any(|part| part == text)
-        };
-        self.name.as_ref().is_none_or(|pattern| pattern.matches(name))
+    fn met_by(&self, znode: &Znode, root: &str) -> bool {
+        let path = if znode.path == "/" { root } else { &znode.path };
+        self.name.as_ref().is_none_or(|pattern| pattern.matches(path.rsplit('/').next().unwrap_or_default()))
             && self.larger.is_none_or(|bytes| znode.stat.data_length > bytes)
             && (!self.is_ephemeral || znode.stat.ephemeral_owner != 0)
             && (!self.is_leaf || znode.stat.num_children == 0)
-            && self.value.is_none_or(contains)
+            && self.value.as_ref().is_none_or(|text| text.find(znode.data.as_deref().unwrap_or_default()).is_some())
     }
 }
 
@@ -56,7 +53,7 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     let pattern = call.value("name").map(Pattern::new).transpose();
     let conditions = Conditions {
         name: pattern.map_err(|error| Failure::Message(format!("--name {:?}: {error}", call.value("name").unwrap_or_default())))?,
-        value: call.value("value").map(str::as_bytes),
+        value: call.value("value").map(Finder::new),
         is_ephemeral: call.has("ephemeral"),
         is_leaf: call.has("leaf"),
         larger: call.number("larger")?,
@@ -67,10 +64,10 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     output.end_with_reader();
     output.list();
     place.walk(context, extent, output, |znode, output| {
-        let path = super::walk::full_path(&root, &znode.path);
-        if !conditions.met_by(&znode, &path) {
+        if !conditions.met_by(&znode, &root) {
             return Ok(());
         }
+        let path = super::walk::full_path(&root, &znode.path);
         output.item(|| json!({ "path": path, "stat": stat_json(&znode.stat) }))?;
         output.line(path)
     })

@@ -164,7 +164,7 @@ impl Parent {
     }
 
     fn child(&self, index: usize) -> String {
-        format!("{}/{}", self.path, self.names.get(index))
+        [&self.path, "/", self.names.get(index)].concat()
     }
 }
 
@@ -432,7 +432,7 @@ pub(super) fn full_path(base: &str, path: &str) -> String {
     match (base.trim_end_matches('/'), path) {
         ("", path) => path.to_owned(),
         (base, "/") => base.to_owned(),
-        (base, path) => format!("{base}{path}"),
+        (base, path) => [base, path].concat(),
     }
 }
 
