@@ -191,11 +191,19 @@ fn write_status(out: &mut String, view: &dyn ServerView, with_connections: bool)
 
 /// Writes each group as a heading followed by its tab-indented members. The output ends with an empty line.
 fn write_groups<H: fmt::Display, M: fmt::Display>(out: &mut String, groups: &[(H, Vec<M>)]) -> fmt::Result {
-    for (head, members) in groups {
-        writeln!(out, "{head}")?;
-        members.iter().try_for_each(|member| writeln!(out, "\t{member}"))?;
-    }
-    out.write_char('\n')
+    // One formatter serves all lines, because setting one up costs as much as formatting a session id.
+    let lines = fmt::from_fn(|f| {
+        for (head, members) in groups {
+            head.fmt(f)?;
+            for member in members {
+                f.write_str("\n\t")?;
+                member.fmt(f)?;
+            }
+            f.write_char('\n')?;
+        }
+        Ok(())
+    });
+    writeln!(out, "{lines}")
 }
 
 fn write_watch_summary(out: &mut String, view: &dyn ServerView) -> fmt::Result {

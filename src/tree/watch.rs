@@ -685,6 +685,21 @@ impl WatchTable {
         std::str::from_utf8(self.arena.get(watched.path)).expect("it was a string")
     }
 
+    /// One more than the highest id of a watched path. A path keeps its id while it has watchers.
+    pub(crate) fn path_id_end(&self) -> u32 {
+        self.paths.slot_count()
+    }
+
+    /// The path with this id, and up to `most` of its watchers from `first` on, with their modes.
+    pub(crate) fn watchers_of(&self, id: u32, first: Watcher, most: usize) -> Option<(&str, Vec<(Watcher, u8)>)> {
+        let watched = self.paths.get(id)?;
+        let watchers = match watched.watchers {
+            Watchers::One(one, modes) => vec![(one, modes)],
+            Watchers::Many(crowd) => self.crowds.get(crowd)?.modes.range(first..).take(most).map(|(&one, &modes)| (one, modes)).collect(),
+        };
+        Some((self.path(watched), watchers))
+    }
+
     /// Returns the watches after a position, each with its position, path and modes. The table may change between calls.
     pub(crate) fn iter_after(&self, after: Option<(Watcher, u32)>) -> impl Iterator<Item = ((Watcher, u32), &str, u8)> {
         let (first_watcher, first_id) = after.map_or((0, 0), |(watcher, id)| (watcher, id + 1));

@@ -128,6 +128,12 @@ impl ConnectionTable {
         self.read().slots.get(slot as usize)?.connection.clone()
     }
 
+    /// The id of the connection in each of these slots.
+    pub(crate) fn ids_in_slots(&self, slots: &mut dyn Iterator<Item = u32>) -> Vec<Option<ConnectionId>> {
+        let table = self.read();
+        slots.map(|slot| Some(table.slots.get(slot as usize)?.connection.as_ref()?.id())).collect()
+    }
+
     /// All connections.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Connection>> {

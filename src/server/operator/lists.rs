@@ -9,14 +9,14 @@ use std::sync::Arc;
 use foldhash::HashMap;
 
 use crate::admin::Word;
-use crate::ids::SessionId;
+use crate::ids::{ConnectionId, SessionId};
 use crate::replica::Shared;
 use crate::server::node::Node;
 use crate::session::SessionCell;
 use crate::tree::quota::StatsTrack;
 use crate::tree::scan::{BYTES_PER_UNIT, STEP_UNITS};
 use crate::tree::store::{NodeId, ROOT};
-use crate::tree::watch::modes;
+use crate::tree::watch::{WatchTable, modes};
 
 /// The work of copying one entry apart from its path, in the units of [`STEP_UNITS`].
 const ENTRY_UNITS: usize = 8;
@@ -41,60 +41,54 @@ fn one_step<T>(entries: impl Iterator<Item = (String, T)>) -> Vec<(String, T)> {
     entries.take_while(fits).collect()
 }
 
-/// Visits the data watches, ordered by connection.
-fn for_each_data_watch(node: &Node, visit: &mut dyn FnMut(SessionId, &str)) {
-    let mut after = None;
-    // A step has its paths in one buffer, and the lengths of these paths for each connection.
-    let mut paths = String::new();
-    loop {
-        let mut connections: Vec<(u32, _, Vec<usize>)> = Vec::new();
-        let mut units = 0;
-        {
-            let _tree = node.shared.tree.read();
-            let watches = node.shared.watches.lock();
-            for (position @ (slot, _), path, modes) in watches.iter_after(after) {
-                // Resolve the slot under the lock, because another connection may have it afterwards.
-                if connections.last().is_none_or(|(last, ..)| *last != slot) {
-                    connections.push((slot, node.table.in_slot(slot), Vec::new()));
-                }
-                if let Some((.., lengths)) = connections.last_mut().filter(|_| modes & modes::DATA_TABLE != 0) {
-                    lengths.push(path.len());
-                    paths.push_str(path);
-                }
-                after = Some(position);
-                units += ENTRY_UNITS + path.len() / BYTES_PER_UNIT;
-                if units >= STEP_UNITS {
-                    break;
-                }
-            }
-        }
-        let mut start = 0;
-        for (_, connection, lengths) in connections {
-            let session = connection.and_then(|connection| Some(connection.session()?.id()));
-            for length in lengths {
-                session.inspect(|&session| visit(session, &paths[start..start + length]));
-                start += length;
-            }
-        }
-        if units < STEP_UNITS {
-            return;
-        }
-        paths.clear();
+/// A path, and some of the connection slots that have a data watch on it.
+type WatchedPath = (String, Vec<u32>);
+
+/// Copies the data watches from `next` on, which is a path's id and a slot, and advances `next`. Returns `None` at the end.
+fn watch_step(watches: &WatchTable, next: &mut (u32, u32)) -> Option<Vec<WatchedPath>> {
+    let most = STEP_UNITS / ENTRY_UNITS;
+    let mut step = Vec::new();
+    let mut units = 0;
+    while units < STEP_UNITS && next.0 < watches.path_id_end() {
+        let (path, watchers) = watches.watchers_of(next.0, next.1, most).unwrap_or_default();
+        *next = watchers.get(most - 1).map_or((next.0 + 1, 0), |(last, _)| (next.0, last + 1));
+        units += 1 + watchers.len() * ENTRY_UNITS + path.len() / BYTES_PER_UNIT;
+        let slots = Vec::from_iter(watchers.into_iter().filter(|(_, modes)| modes & modes::DATA_TABLE != 0).map(|(slot, _)| slot));
+        step.extend((!slots.is_empty()).then(|| (path.to_owned(), slots)));
     }
+    (units > 0).then_some(step)
+}
+
+/// The paths with data watches, and their sessions. A path with many watches is listed in several parts.
+fn data_watches(node: &Node) -> impl Iterator<Item = (String, Vec<SessionId>)> {
+    let mut next = (0, 0);
+    // Each connection is locked once, and not for each of its watches. The id tells whether another connection has taken the slot.
+    let mut sessions: HashMap<ConnectionId, Option<SessionId>> = HashMap::default();
+    let step = move || {
+        let tree = node.shared.tree.read();
+        let watches = node.shared.watches.lock();
+        let paths = watch_step(&watches, &mut next)?;
+        // Resolve the slots under the lock, because other connections may have them afterwards.
+        let ids = node.table.ids_in_slots(&mut paths.iter().flat_map(|(_, slots)| slots).copied());
+        drop(watches);
+        drop(tree);
+        let mut session_of = |id: ConnectionId| *sessions.entry(id).or_insert_with(|| Some(node.table.get(id)?.session()?.id()));
+        let mut ids = ids.into_iter();
+        let resolve = |(path, slots): WatchedPath| (path, Vec::from_iter(ids.by_ref().take(slots.len()).filter_map(|id| session_of(id?))));
+        Some(Vec::from_iter(paths.into_iter().map(resolve)))
+    };
+    std::iter::from_fn(step).flatten().filter(|(_, sessions)| !sessions.is_empty())
 }
 
 pub(super) fn watches_by_session(node: &Node) -> Vec<(SessionId, Vec<String>)> {
-    let mut groups: HashMap<_, Vec<_>> = HashMap::default();
-    for_each_data_watch(node, &mut |session, path| groups.entry(session).or_default().push(path.to_owned()));
-    sorted(groups)
+    grouped(data_watches(node).flat_map(|(path, sessions)| sessions.into_iter().map(move |session| (session, path.clone()))))
 }
 
 pub(super) fn watches_by_path(node: &Node) -> Vec<(String, Vec<SessionId>)> {
     let mut groups: HashMap<String, Vec<_>> = HashMap::default();
-    for_each_data_watch(node, &mut |session, path| match groups.get_mut(path) {
-        Some(sessions) => sessions.push(session),
-        None => _ = groups.insert(path.to_owned(), vec![session]),
-    });
+    for (path, sessions) in data_watches(node) {
+        groups.entry(path).or_default().extend(sessions);
+    }
     sorted(groups)
 }
 
@@ -261,6 +255,21 @@ mod tests {
         (0..100).for_each(|index| shared.watches.lock().add(0, &path(index), modes::DATA));
         (0..2000).for_each(|watcher| shared.watches.lock().add(watcher, "/a", modes::DATA));
         assert!(refusal(&shared, Word::Wchp, 400_000).is_some());
+    }
+
+    #[test]
+    fn data_watches_are_copied_once_in_bounded_steps() {
+        let shared = empty();
+        let mut watches = shared.watches.lock();
+        let crowd = (0..3 * STEP_UNITS as u32 / ENTRY_UNITS as u32).map(|slot| ("/crowd".to_owned(), slot));
+        let expected = Vec::from_iter(crowd.chain((0..100).map(|index| (path(index), 7))));
+        watches.add(1, "/children", modes::CHILD);
+        expected.iter().for_each(|(path, slot)| watches.add(*slot, path, modes::DATA));
+        let mut next = (0, 0);
+        let steps = Vec::from_iter(std::iter::from_fn(|| watch_step(&watches, &mut next)));
+        assert!(steps.len() > 3, "{} steps", steps.len());
+        let copied = steps.into_iter().flatten().flat_map(|(path, slots)| slots.into_iter().map(move |slot| (path.clone(), slot)));
+        assert!(copied.eq(expected));
     }
 
     #[test]
