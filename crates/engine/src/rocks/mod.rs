@@ -87,6 +87,11 @@ fn engine(database: Database, access: Access, budget: Budget) -> Arc<dyn Engine>
     Arc::new(rocks)
 }
 
+/// Disables RocksDB's performance counters, which by default count every key comparison. This setting is per thread.
+fn disable_counters() {
+    rocksdb::perf::set_perf_stats(rocksdb::PerfStatsLevel::Disable);
+}
+
 fn reading(tier: ReadTier) -> ReadOptions {
     let mut options = ReadOptions::default();
     options.set_read_tier(tier);
@@ -136,8 +141,7 @@ impl Rocks {
             pacing.backlog = self.backlog();
             pacing.backlog_expiry = now + BACKLOG_AGE_MAX;
         }
-        // Disable RocksDB's performance counters, which by default count every key comparison. This setting is per thread.
-        rocksdb::perf::set_perf_stats(rocksdb::PerfStatsLevel::Disable);
+        disable_counters();
         match self.database.db.write_opt(serialize(batch), &self.without_waiting) {
             Err(error) if error.kind() == ErrorKind::Incomplete => return false,
             result => self.database.or_fail(result),

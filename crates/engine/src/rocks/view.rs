@@ -36,6 +36,7 @@ impl EngineView for RocksView {
         if from >= to {
             return;
         }
+        super::disable_counters();
         let mut options = uncached();
         options.set_iterate_upper_bound(to);
         let mut cursor = match self.borrow_dependent() {
