@@ -690,14 +690,14 @@ impl WatchTable {
         self.paths.slot_count()
     }
 
-    /// The path with this id, and up to `most` of its watchers from `first` on, with their modes.
-    pub(crate) fn watchers_of(&self, id: u32, first: Watcher, most: usize) -> Option<(&str, Vec<(Watcher, u8)>)> {
+    /// Returns the path with this id, and adds up to `most` of its watchers from `first` on to `out`, with their modes.
+    pub(crate) fn watchers_of(&self, id: u32, first: Watcher, most: usize, out: &mut Vec<(Watcher, u8)>) -> Option<&str> {
         let watched = self.paths.get(id)?;
-        let watchers = match watched.watchers {
-            Watchers::One(one, modes) => vec![(one, modes)],
-            Watchers::Many(crowd) => self.crowds.get(crowd)?.modes.range(first..).take(most).map(|(&one, &modes)| (one, modes)).collect(),
-        };
-        Some((self.path(watched), watchers))
+        match watched.watchers {
+            Watchers::One(one, modes) => out.push((one, modes)),
+            Watchers::Many(crowd) => out.extend(self.crowds.get(crowd)?.modes.range(first..).take(most).map(|(&one, &modes)| (one, modes))),
+        }
+        Some(self.path(watched))
     }
 
     /// Returns the watches after a position, each with its position, path and modes. The table may change between calls.

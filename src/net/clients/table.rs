@@ -129,9 +129,10 @@ impl ConnectionTable {
     }
 
     /// The id of the connection in each of these slots.
-    pub(crate) fn ids_in_slots(&self, slots: &mut dyn Iterator<Item = u32>) -> Vec<Option<ConnectionId>> {
+    pub(crate) fn ids_in_slots(&self, slots: &[u32]) -> Vec<Option<ConnectionId>> {
         let table = self.read();
-        slots.map(|slot| Some(table.slots.get(slot as usize)?.connection.as_ref()?.id())).collect()
+        let taken = |slot: u32| table.slots.get(slot as usize).filter(|entry| entry.connection.is_some());
+        slots.iter().map(|&slot| Some(ConnectionId { slot, generation: taken(slot)?.generation })).collect()
     }
 
     /// All connections.

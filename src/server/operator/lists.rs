@@ -41,20 +41,29 @@ fn one_step<T>(entries: impl Iterator<Item = (String, T)>) -> Vec<(String, T)> {
     entries.take_while(fits).collect()
 }
 
-/// A path, and some of the connection slots that have a data watch on it.
-type WatchedPath = (String, Vec<u32>);
+/// The data watches that one step has copied.
+#[derive(Default)]
+struct WatchStep {
+    /// Each path with its number of entries in `slots`.
+    paths: Vec<(String, usize)>,
+    slots: Vec<u32>,
+}
 
 /// Copies the data watches from `next` on, which is a path's id and a slot, and advances `next`. Returns `None` at the end.
-fn watch_step(watches: &WatchTable, next: &mut (u32, u32)) -> Option<Vec<WatchedPath>> {
+fn watch_step(watches: &WatchTable, next: &mut (u32, u32)) -> Option<WatchStep> {
     let most = STEP_UNITS / ENTRY_UNITS;
-    let mut step = Vec::new();
+    let mut step = WatchStep::default();
+    let mut watchers = Vec::new();
     let mut units = 0;
     while units < STEP_UNITS && next.0 < watches.path_id_end() {
-        let (path, watchers) = watches.watchers_of(next.0, next.1, most).unwrap_or_default();
+        let path = watches.watchers_of(next.0, next.1, most, &mut watchers).unwrap_or_default();
         *next = watchers.get(most - 1).map_or((next.0 + 1, 0), |(last, _)| (next.0, last + 1));
         units += 1 + watchers.len() * ENTRY_UNITS + path.len() / BYTES_PER_UNIT;
-        let slots = Vec::from_iter(watchers.into_iter().filter(|(_, modes)| modes & modes::DATA_TABLE != 0).map(|(slot, _)| slot));
-        step.extend((!slots.is_empty()).then(|| (path.to_owned(), slots)));
+        let before = step.slots.len();
+        step.slots.extend(watchers.drain(..).filter(|(_, modes)| modes & modes::DATA_TABLE != 0).map(|(slot, _)| slot));
+        if step.slots.len() > before {
+            step.paths.push((path.to_owned(), step.slots.len() - before));
+        }
     }
     (units > 0).then_some(step)
 }
@@ -62,19 +71,22 @@ fn watch_step(watches: &WatchTable, next: &mut (u32, u32)) -> Option<Vec<Watched
 /// The paths with data watches, and their sessions. A path with many watches is listed in several parts.
 fn data_watches(node: &Node) -> impl Iterator<Item = (String, Vec<SessionId>)> {
     let mut next = (0, 0);
-    // Each connection is locked once, and not for each of its watches. The id tells whether another connection has taken the slot.
-    let mut sessions: HashMap<ConnectionId, Option<SessionId>> = HashMap::default();
+    // Each connection is locked once, and not for each of its watches.
+    let mut known: HashMap<ConnectionId, Option<SessionId>> = HashMap::with_capacity_and_hasher(node.table.len(), Default::default());
     let step = move || {
         let tree = node.shared.tree.read();
         let watches = node.shared.watches.lock();
-        let paths = watch_step(&watches, &mut next)?;
+        let WatchStep { paths, slots } = watch_step(&watches, &mut next)?;
         // Resolve the slots under the lock, because other connections may have them afterwards.
-        let ids = node.table.ids_in_slots(&mut paths.iter().flat_map(|(_, slots)| slots).copied());
+        let mut ids = node.table.ids_in_slots(&slots).into_iter();
         drop(watches);
         drop(tree);
-        let mut session_of = |id: ConnectionId| *sessions.entry(id).or_insert_with(|| Some(node.table.get(id)?.session()?.id()));
-        let mut ids = ids.into_iter();
-        let resolve = |(path, slots): WatchedPath| (path, Vec::from_iter(ids.by_ref().take(slots.len()).filter_map(|id| session_of(id?))));
+        let mut session_of = |id: ConnectionId| *known.entry(id).or_insert_with(|| Some(node.table.get(id)?.session()?.id()));
+        let resolve = |(path, count): (String, usize)| {
+            let mut sessions = Vec::with_capacity(count);
+            sessions.extend(ids.by_ref().take(count).filter_map(|id| session_of(id?)));
+            (path, sessions)
+        };
         Some(Vec::from_iter(paths.into_iter().map(resolve)))
     };
     std::iter::from_fn(step).flatten().filter(|(_, sessions)| !sessions.is_empty())
@@ -85,11 +97,7 @@ pub(super) fn watches_by_session(node: &Node) -> Vec<(SessionId, Vec<String>)> {
 }
 
 pub(super) fn watches_by_path(node: &Node) -> Vec<(String, Vec<SessionId>)> {
-    let mut groups: HashMap<String, Vec<_>> = HashMap::default();
-    for (path, sessions) in data_watches(node) {
-        groups.entry(path).or_default().extend(sessions);
-    }
-    sorted(groups)
+    sorted(data_watches(node).collect())
 }
 
 /// The ephemeral znodes, ordered by session.
@@ -136,17 +144,18 @@ pub(super) fn grouped<K: Ord + Hash, V: Ord>(entries: impl Iterator<Item = (K, V
     for (key, value) in entries {
         groups.entry(key).or_default().push(value);
     }
-    sorted(groups)
+    sorted(Vec::from_iter(groups))
 }
 
-/// Also removes duplicates. An entry is listed twice if it moves between two steps, for example because its session reconnects.
-fn sorted<K: Ord, V: Ord>(mut groups: HashMap<K, Vec<V>>) -> Vec<(K, Vec<V>)> {
-    for values in groups.values_mut() {
+/// Also joins groups with the same key, and removes duplicates. An entry is listed twice if it moves between two steps, for example because
+/// its session reconnects.
+fn sorted<K: Ord, V: Ord>(mut groups: Vec<(K, Vec<V>)>) -> Vec<(K, Vec<V>)> {
+    groups.sort_unstable_by(|(left, _), (right, _)| left.cmp(right));
+    groups.dedup_by(|(key, values), (kept_key, kept)| (key == kept_key).then(|| kept.append(values)).is_some());
+    for (_, values) in &mut groups {
         values.sort_unstable();
         values.dedup();
     }
-    let mut groups = Vec::from_iter(groups);
-    groups.sort_unstable_by(|(left, _), (right, _)| left.cmp(right));
     groups
 }
 
@@ -268,13 +277,14 @@ mod tests {
         let mut next = (0, 0);
         let steps = Vec::from_iter(std::iter::from_fn(|| watch_step(&watches, &mut next)));
         assert!(steps.len() > 3, "{} steps", steps.len());
-        let copied = steps.into_iter().flatten().flat_map(|(path, slots)| slots.into_iter().map(move |slot| (path.clone(), slot)));
-        assert!(copied.eq(expected));
+        let paths = steps.iter().flat_map(|step| &step.paths).flat_map(|(path, count)| vec![path.clone(); *count]);
+        assert!(paths.zip(steps.iter().flat_map(|step| step.slots.clone())).eq(expected));
     }
 
     #[test]
     fn an_entry_that_is_listed_twice_is_printed_once() {
         let entries = [(1, "/a"), (1, "/b"), (2, "/a"), (1, "/a")];
         assert_eq!(grouped(entries.into_iter()), [(1, vec!["/a", "/b"]), (2, vec!["/a"])]);
+        assert_eq!(sorted(vec![("/b", vec![3, 1]), ("/a", vec![2]), ("/b", vec![2, 3])]), [("/a", vec![2]), ("/b", vec![1, 2, 3])]);
     }
 }
