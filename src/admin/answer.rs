@@ -18,7 +18,6 @@ use super::mntr::write_mntr;
 use super::view::{ConfView, HealthView, Mode, ServerView};
 use super::word::{Whitelist, Word};
 use crate::findings::{self, Code, Finding};
-use crate::ids::SessionId;
 
 /// Answer of most words while the server does not serve.
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
@@ -114,8 +113,8 @@ fn write_serving(out: &mut String, word: Word, view: &dyn ServerView) -> fmt::Re
         }
         Word::Srvr => write_status(out, view, false),
         Word::Stat => write_status(out, view, true),
-        Word::Wchc => write_groups(out, &view.watches_by_session(), |out, path| out.extend(["\t", path.as_str(), "\n"])),
-        Word::Wchp => write_watches_by_path(out, view),
+        Word::Wchc => write_groups(out, &view.watches_by_session()),
+        Word::Wchp => write_groups(out, &view.watches_by_path()),
         Word::Wchs => write_watch_summary(out, view),
         // Answered by the caller, also while the server does not serve.
         Word::Ruok | Word::Isro | Word::Envi | Word::Gtmk | Word::Stmk | Word::Hlth | Word::Whoi | Word::TelnetClose => Ok(()),
@@ -191,26 +190,12 @@ fn write_status(out: &mut String, view: &dyn ServerView, with_connections: bool)
 }
 
 /// Writes each group as a heading followed by its tab-indented members. The output ends with an empty line.
-fn write_groups<H: fmt::Display, M>(
-    out: &mut String,
-    groups: &[(H, Vec<M>)],
-    mut write_member: impl FnMut(&mut String, &M),
-) -> fmt::Result {
+fn write_groups<H: fmt::Display, M: fmt::Display>(out: &mut String, groups: &[(H, Vec<M>)]) -> fmt::Result {
     for (head, members) in groups {
         writeln!(out, "{head}")?;
-        members.iter().for_each(|member| write_member(out, member));
+        members.iter().try_for_each(|member| writeln!(out, "\t{member}"))?;
     }
     out.write_char('\n')
-}
-
-fn write_watches_by_path(out: &mut String, view: &dyn ServerView) -> fmt::Result {
-    // A session usually watches many paths, so its line is formatted once.
-    let mut lines = foldhash::HashMap::default();
-    let write_session = |out: &mut String, &session: &SessionId| {
-        let line: &String = lines.entry(session).or_insert_with(|| format!("\t{session}\n"));
-        out.push_str(line);
-    };
-    write_groups(out, &view.watches_by_path(), write_session)
 }
 
 fn write_watch_summary(out: &mut String, view: &dyn ServerView) -> fmt::Result {

@@ -183,17 +183,14 @@ impl DiskState {
     fn put_znodes(&self, store: &Store, rules: OwnerRules, batch: &mut Batch) {
         let mut key = Vec::new();
         let mut path = Vec::new();
-        // One pass for each kind of key leaves long sorted runs, which the batch merges in linear time.
-        for (path, _) in self.layer.deleted.iter().filter(|(_, tombstone)| tombstone.is_apart) {
-            layout::set_path_key(&mut key, DATA, path.as_bytes());
-            batch.delete(&key);
-        }
-        for (path, tombstone) in self.layer.deleted.iter().filter(|(_, tombstone)| tombstone.owner != 0) {
-            batch.delete(&layout::owned_key(tombstone.owner, path.as_bytes()));
-        }
-        for path in self.layer.deleted.keys() {
-            layout::set_path_key(&mut key, ZNODE, path.as_bytes());
-            batch.delete(&key);
+        for (path, tombstone) in &self.layer.deleted {
+            for kind in [ZNODE].into_iter().chain(tombstone.is_apart.then_some(DATA)) {
+                layout::set_path_key(&mut key, kind, path.as_bytes());
+                batch.delete(&key);
+            }
+            if tombstone.owner != 0 {
+                batch.delete(&layout::owned_key(tombstone.owner, path.as_bytes()));
+            }
         }
         for (id, slot) in self.layer.changed.iter().map(|&id| (id, &self.slots[id])).filter(|(_, slot)| slot.has(CacheFlags::CHANGED)) {
             path.clear();
