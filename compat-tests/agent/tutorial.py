@@ -80,7 +80,13 @@ def run(network, kind):
         db2.server.wait()
         db2.start_server()
         db2.load("INSERT INTO shop.numbers VALUES (4)")
-    db2.start_agent().says("only this host has: ")
+    # The new agent enforces the expired lease. The restarted database is read-only, so it must survive a slow response.
+    db2.server.send_signal(signal.SIGSTOP)
+    db2.start_agent()
+    wait("a failed health check", lambda: db2.own().get("state") == "failed")
+    db2.server.send_signal(signal.SIGCONT)
+    assert db2.server.poll() is None, db2.log()
+    db2.says("only this host has: ")
     until("agent rebuild")
     assert db1.insert(5) and not blocks
     wait("equal tables", lambda: db1.rows() == db2.rows() == {1, 2, 5})

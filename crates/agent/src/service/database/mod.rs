@@ -426,6 +426,10 @@ impl Service for Database {
         self.end_adoption()?;
         self.query_evicting_clients(&self.sql("unlock", &[]), call)?;
         self.write_lease(lease, is_synchronous, true, call)?;
+        // `fence` relies on the recorded process being the promoted one, but the server may have restarted since the health check.
+        if ServerProcess::has_ended(&self.process_file()) {
+            self.record_process()?;
+        }
         self.may_be_writable = true;
         self.ticked_at = Moment::now();
         let row = self.query(&self.sql("promote", &[]), self.role.hook_timeout, call)?;
@@ -463,6 +467,11 @@ impl Service for Database {
 
     fn fence(&mut self, call: &Call<'_>) -> Result<(), String> {
         let Err(why) = self.turn_off(self.role.timeout / 8, self.role.timeout / 8, call) else { return Ok(()) };
+        // The process that was promoted has crashed or been killed. A process that has replaced it started read-only, so it is not killed
+        // for responding slowly.
+        if ServerProcess::has_ended(&self.process_file()) {
+            return Ok(());
+        }
         let server = self.dialect.group;
         // A server that no longer listens on its socket may be shutting down cleanly. Kill such a server only if demotion has been failing
         // for `hook_timeout`, or if the lease's deadline for a forced stop (`fence_at`) has passed.
@@ -470,7 +479,7 @@ impl Service for Database {
         let is_stuck = self.stuck_since.is_some_and(|since| Moment::now() >= since + self.role.hook_timeout);
         let is_late = is_stuck || guard_state.is_none_or(|guard_state| Moment::now() >= guard_state.lease.fence_at());
         let Some(process) = self.listening_process().or_else(|| ServerProcess::load(&self.process_file()).filter(|_| is_late)) else {
-            // The agent or its watchdog process may just have killed the server. If systemd has restarted it, the new process is read-only.
+            // The agent and its watchdog process fence at the same time, and the other one may just have killed the server.
             let has_ended = ServerProcess::has_ended(&self.process_file());
             return if has_ended { Ok(()) } else { Err(format!("{why}; and no {server} was found at its socket")) };
         };

@@ -123,7 +123,7 @@ impl Database {
         })
     }
 
-    fn record_process(&self) -> Result<(), String> {
+    pub(super) fn record_process(&self) -> Result<(), String> {
         if let Some(process) = self.server_process(&self.status) {
             process.save(&self.process_file())?;
         } else if ServerProcess::has_ended(&self.process_file()) {
