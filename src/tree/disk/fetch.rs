@@ -195,8 +195,7 @@ impl DataTree {
             if (need == Need::Vacancy || path.len() > ABSENT_PATH_BYTES_MAX) && disk.engine.get_cached(&key) == Ok(None) {
                 return disk.absent.insert(self.store.hash_of(path), path);
             }
-            let (ancestor, cached_len) = self.cached_ancestor(path);
-            disk.slots[ancestor].mark_used();
+            let (_, cached_len) = self.cached_ancestor(path);
             Want { key, need, cached_len }
         };
         if !fetch.is_for(&disk.identity) {

@@ -43,14 +43,13 @@ impl DataTree {
     /// Whether an uncached path is known not to exist, without asking the engine.
     pub(super) fn is_known_absent(&self, path: &str) -> bool {
         let disk = self.disk();
-        let Some((parent, name)) = path::split(path) else { return true };
-        let rules_out = |parent| {
-            let slot = &disk.slots[parent];
-            slot.mark_used();
-            self.has_cached_children(parent)
-                || !slot.has(CacheFlags::NUMBERED_AHEAD) && layout::is_numbered_ahead(name, self.store.stat(parent).cversion)
-        };
-        self.store.find(parent).is_some_and(rules_out)
+        let (ancestor, cached_len) = self.cached_ancestor(path);
+        // The path exists only if the ancestor has an uncached child with this name.
+        let Some(name) = path[cached_len..].split('/').nth(1) else { return true };
+        let slot = &disk.slots[ancestor];
+        slot.mark_used();
+        self.has_cached_children(ancestor)
+            || !slot.has(CacheFlags::NUMBERED_AHEAD) && layout::is_numbered_ahead(name, self.store.stat(ancestor).cversion)
             || disk.absent.contains(self.store.hash_of(path), path)
             || disk.layer.has_deleted(path)
     }

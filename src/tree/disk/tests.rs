@@ -248,6 +248,19 @@ fn fetched_znodes_are_read_without_disk_access() {
 }
 
 #[test]
+fn a_path_below_a_missing_znode_needs_no_disk_access() {
+    let mut stores = cold(1 << 20, family(2).chain(["/a/0000000001/b".to_owned()]), 1);
+    stores.disk.admit(stores.fetch("/a", Need::Stat));
+    assert!(stores.fetch("/a/0000000002/b/c", Need::Stat).is_empty(), "no child of /a has this number yet");
+    assert!(!stores.fetch("/a/0000000001/b", Need::Stat).is_empty());
+    for child in ["/a/0000000000", "/a/0000000001"] {
+        stores.disk.admit(stores.fetch(child, Need::Stat));
+    }
+    assert!(stores.fetch("/a/none/b/c", Need::Stat).is_empty(), "all children of /a are cached");
+    ["/a/none/b/c", "/a/0000000001/b", "/a/0000000001/b/c", "ä/b", "//a/b", "a"].into_iter().for_each(|path| stores.assert_same_at(path));
+}
+
+#[test]
 fn a_stale_fetch_does_not_restore_a_deleted_znode() {
     let mut stores = cold(1 << 20, family(2), 1);
     let fetch = stores.fetch("/a", Need::Children);
