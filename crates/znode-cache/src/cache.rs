@@ -140,8 +140,8 @@ impl Cache {
     pub fn want(&mut self, wants: Wants) -> Wants {
         let old = std::mem::take(&mut self.wants);
         // Adding comes first, so that an entry stays cached if one want replaces another.
-        wants.difference(&old).for_each(|want| self.set_wanted(want, true));
-        old.difference(&wants).for_each(|want| self.set_wanted(want, false));
+        wants.0.difference(&old.0).for_each(|want| self.set_wanted(want, true));
+        old.0.difference(&wants.0).for_each(|want| self.set_wanted(want, false));
         self.wants = wants;
         old
     }

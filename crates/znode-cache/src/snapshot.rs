@@ -24,8 +24,63 @@ pub enum Want {
     Acls,
 }
 
-/// What one reader has subscribed to.
-pub type Wants = HashSet<Want>;
+/// What one reader has subscribed to. The set is wrapped so that its operations are compiled in this crate, which is optimized for speed.
+#[derive(Clone, Debug, Default)]
+pub struct Wants(pub(crate) HashSet<Want>);
+
+impl Wants {
+    /// Adds a subscription.
+    pub fn insert(&mut self, want: Want) {
+        self.0.insert(want);
+    }
+
+    /// Subscribes to a part of a znode. A reader that lists children and reads one of them probably reads all. Reading them together saves
+    /// a round trip for each, and lets a snapshot include a new child.
+    pub fn insert_read(&mut self, (path, part): &Key) {
+        if *part == Part::Names {
+            return self.insert(Want::Names(path.clone()));
+        }
+        let parent = parent_of(path);
+        if self.0.contains(&Want::Names(parent.to_owned())) {
+            self.insert(Want::Children(parent.to_owned()));
+        }
+        self.insert(Want::Data(path.clone()));
+    }
+
+    /// Adds the subscriptions of `other`.
+    pub fn include(&mut self, other: &Self) {
+        self.0.extend(other.0.iter().cloned());
+    }
+
+    /// Whether `other` has each of these subscriptions.
+    #[must_use]
+    pub fn is_subset(&self, other: &Self) -> bool {
+        self.0.is_subset(&other.0)
+    }
+
+    /// Whether the reader wants nothing.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The subscriptions, in no particular order.
+    pub fn iter(&self) -> impl Iterator<Item = &Want> {
+        self.0.iter()
+    }
+}
+
+impl PartialEq for Wants {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.len() == other.0.len() && self.is_subset(other)
+    }
+}
+
+impl FromIterator<Want> for Wants {
+    fn from_iter<I: IntoIterator<Item = Want>>(wants: I) -> Self {
+        Self(wants.into_iter().collect())
+    }
+}
 
 /// The part of a znode that one request reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

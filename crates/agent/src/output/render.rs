@@ -72,13 +72,15 @@ impl<'a> Renderer<'a> {
     }
 
     fn want(&mut self, mut wants: Wants) {
-        wants.extend(self.fallback_wants.iter().cloned());
+        wants.include(&self.fallback_wants);
         if self.agent.is_none() {
             // Without an agent, only the znode cache's session can detect a lost quorum. The cache connects only once a znode is requested,
             // so always request the root.
             wants.insert(Want::Data("/".to_owned()));
         }
-        wants.extend((!wants.is_empty()).then_some(Want::Acls));
+        if !wants.is_empty() {
+            wants.insert(Want::Acls);
+        }
         if self.wants.is_empty() && !wants.is_empty() && self.subscription.state().fresh_until == Moment(0) {
             self.grace_until = Moment::now() + self.grace;
         }
@@ -101,7 +103,10 @@ impl<'a> Renderer<'a> {
             if Moment::now() >= deadline {
                 return Vec::new();
             }
-            self.subscription.want(&wants.union(&self.wants).cloned().chain([Want::Acls]).collect());
+            let mut all = Wants::from_iter([Want::Acls]);
+            all.include(wants);
+            all.include(&self.wants);
+            self.subscription.want(&all);
             await_entry(self.subscription, key, snapshot, deadline)
         };
         template.render(&self.host_facts, &mut self.snapshot, self.agent.map(Agent::view), is_stale, &fetch)
@@ -112,7 +117,7 @@ impl<'a> Renderer<'a> {
         let (result, mut reads) = self.evaluate(template, is_stale);
         let is_outrun = self.count_miss(&reads) && !is_stale;
         if (reads.is_incomplete && !is_outrun) || is_stale {
-            reads.wants.extend(self.wants.iter().cloned());
+            reads.wants.include(&self.wants);
         }
         self.want(reads.wants);
         self.holders = reads.holders;

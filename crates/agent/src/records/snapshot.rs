@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-pub(crate) use paddock_znode_cache::snapshot::{ChangeSet, Entries, Entry, Key, Part, Replaced, Tree, Want, Wants, parent_of};
+pub(crate) use paddock_znode_cache::snapshot::{ChangeSet, Entries, Entry, Key, Part, Replaced, Tree, Want, Wants};
 
 use crate::records::view::View;
 

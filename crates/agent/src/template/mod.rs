@@ -19,7 +19,7 @@ use rustix::process::Signal;
 use serde_json::{Value as Json, json};
 
 use crate::records::Term;
-use crate::records::snapshot::{Entry, Key, Part, Replaced, Snapshot, Want, Wants, parent_of};
+use crate::records::snapshot::{Entry, Key, Replaced, Snapshot, Want, Wants};
 use crate::records::view::View;
 use crate::system::log::foreign;
 use crate::system::process::{Group, own_program};
@@ -209,11 +209,10 @@ impl<'a> Scope<'a> {
         let mut scope = Scope::new(&job, self.snapshot, &|_, _, _| Vec::new(), self.view.clone(), self.root);
         // The actual rendering reports any error.
         let _ = scope.evaluate();
-        let known = self.reads.wants.len();
-        self.reads.wants.extend(scope.reads.wants);
-        if self.reads.wants.len() == known {
+        if scope.reads.wants.is_subset(&self.reads.wants) {
             self.discover_at = self.misses.saturating_mul(2);
         }
+        self.reads.wants.include(&scope.reads.wants);
     }
 
     /// Repeats a read of the last rendering, and returns whether the template would get the same value.
@@ -238,11 +237,7 @@ impl<'a> Scope<'a> {
 
     /// Subscribes to a znode, and fetches it if it is not cached. Returns `None` if it has not arrived in time.
     fn read(&mut self, read: &ZnodeRead) -> Option<Entry> {
-        let (path, part) = &read.key;
-        if *part == Part::Data {
-            self.read_siblings_ahead(path);
-        }
-        self.reads.wants.insert(if *part == Part::Data { Want::Data(path.clone()) } else { Want::Names(path.clone()) });
+        self.reads.wants.insert_read(&read.key);
         let mut entry = self.snapshot.entries.get(&read.key).cloned();
         if entry.is_none() {
             self.reads.is_incomplete = true;
@@ -252,15 +247,6 @@ impl<'a> Scope<'a> {
         }
         self.reads.is_protected |= !read.is_test && matches!(&entry, Some(Ok(Some(content))) if !content.is_public);
         entry
-    }
-
-    /// A template that lists children and reads one of them probably reads all. Reading them together saves a round trip for each, and
-    /// lets a snapshot include a new child.
-    fn read_siblings_ahead(&mut self, path: &str) {
-        let parent = parent_of(path);
-        if self.reads.wants.contains(&Want::Names(parent.to_owned())) {
-            self.reads.wants.insert(Want::Children(parent.to_owned()));
-        }
     }
 
     fn answer(&mut self, query: &RoleQuery) -> Result<Json, String> {
