@@ -288,6 +288,8 @@ impl Reader {
     fn patroni(&mut self, session: &mut dyn Znodes, path: &str) -> Result<RoleView, Fault> {
         let mut view = RoleView::default();
         let leader_path = format!("{path}/leader");
+        // The master's identity must not depend on a watch event, which the server withholds while an ACL denies reading the znode.
+        self.data.remove(&leader_path);
         if let Some((data, stat)) = self.get(session, &leader_path)? {
             let host = names::name(&String::from_utf8_lossy(&data)).map_err(|why| bad(&leader_path, why))?;
             let member_path = format!("{path}/members/{host}");
