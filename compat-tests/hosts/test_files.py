@@ -218,6 +218,33 @@ def test_render_warns_when_a_readable_file_begins_to_show_a_protected_znode(scen
     assert "warning" not in scene.run(*render, "--mode", "0644")
 
 
+def test_a_change_that_an_acl_has_hidden_is_noticed_and_unneeded_watches_are_removed(scene):
+    """All cases share one test, because each waits for the periodic check of the watches."""
+    private = [make_digest_acl("ann", "word", all=True)]
+    scene.zk.add_auth("digest", "ann:word")
+    templates = {name: f"{{{{ text('/{name}') }}}}" for name in ("restored", "denied", "unchanged")}
+    templates["listed"] = "{% for name in children('/list') %}{{ text('/list/' ~ name) }}{% endfor %}."
+    templates["awaited"] = "{{ 'found' if exists('/list/0') else 'missing' }}"
+    for path in ("/restored", "/denied", "/unchanged", "/list/0", "/list/1"):
+        scene.put(path, "old")
+    agent = scene.agent("web", "".join(f'[[render]]\ntemplate = "{text}"\nto = "{name}"\n' for name, text in templates.items()))
+    for name, text in {"restored": "old", "denied": "old", "unchanged": "old", "listed": "oldold.", "awaited": "found"}.items():
+        scene.wait_text(name, text)
+    for path in ("/restored", "/denied", "/unchanged"):
+        scene.zk.set_acls(path, private)
+    for path in ("/restored", "/denied"):
+        scene.put(path, "new")
+    scene.zk.set_acls("/restored", OPEN_ACL_UNSAFE)
+    scene.zk.delete("/list/0")
+    scene.zk.delete("/list/1")
+
+    scene.wait_text("restored", "new")
+    scene.wait_text(agent.log, "/denied: no permission")
+    wait_for(lambda: "/list/1" not in servers.four_letter(scene.server, "wchp"), "the removal of the watch")
+    assert "/unchanged: no permission" not in read(agent.log)
+    assert "/list/0" in servers.four_letter(scene.server, "wchp"), "another template still waits for this znode"
+
+
 def test_check_names_a_failing_template_unless_its_data_does_not_exist_yet(scene):
     scene.put("/limits", '{"rate": null}')
     (scene.folder / "old").touch()

@@ -1,14 +1,15 @@
 //! Keeps the znodes of one subscription cached, and tells when they form a consistent snapshot.
 //!
 //! Every read sets a watch, and a server delivers a watch event before any response that reflects the change. Therefore, once the events
-//! have been applied, every cached entry equals the server's state at the last response. Events for other znodes have no effect.
+//! have been applied, every cached entry equals the server's state at the last response. Events for other znodes have no effect. The one
+//! exception is an event that an ACL withholds, which `watch_check` detects later.
 //!
 //! An event or a response costs only its own znode and, for a child list, the children. Every change goes through [`Cache::edit`], which
 //! derives what must be read and what has changed.
 
 use std::collections::BTreeSet;
 
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use paddock_client::event::{Change, Event};
 
 use crate::snapshot::{ChangeSet, Entry, Key, Part, Want, Wants, parent_of};
@@ -127,6 +128,10 @@ pub struct Cache {
     failed: Vec<Key>,
     /// The difference from the last complete snapshot.
     changes: ChangeSet,
+    /// The znodes that [`Self::next_sample`] has yet to visit in its current pass.
+    unsampled: Vec<String>,
+    /// The missing znodes that have left the cache while the server was watching them.
+    dropped_missing: HashSet<String>,
 }
 
 impl Cache {
@@ -172,8 +177,14 @@ impl Cache {
         }
     }
 
+    /// Whether the entry has been read, and no event has invalidated it since.
+    #[must_use]
+    pub fn is_current(&self, path: &str, part: Part) -> bool {
+        self.znodes.get(path).is_some_and(|znode| znode.parts[part as usize].state == ReadState::Current)
+    }
+
     fn outdate(&mut self, path: &str, part: Part) -> bool {
-        let is_current = self.znodes.get(path).is_some_and(|znode| znode.parts[part as usize].state == ReadState::Current);
+        let is_current = self.is_current(path, part);
         if is_current {
             self.edit(path, &|znode| znode.parts[part as usize].state = ReadState::Outdated);
         }
@@ -201,6 +212,32 @@ impl Cache {
             is_affected |= self.outdate(&path, part);
         }
         is_affected
+    }
+
+    /// Returns about `count` watched entries, each with its zxid unless the znode is missing. Successive calls visit all entries in turn.
+    pub(crate) fn next_sample(&mut self, count: usize) -> Vec<(Key, Option<i64>)> {
+        if self.unsampled.is_empty() {
+            self.unsampled = self.znodes.keys().cloned().collect();
+        }
+        let mut sample = Vec::new();
+        while sample.len() < count
+            && let Some(path) = self.unsampled.pop()
+        {
+            for part in [Part::Data, Part::Names].into_iter().filter(|part| self.is_current(&path, *part)) {
+                if let Some(Ok(content)) = &self.znodes[&path].parts[part as usize].entry {
+                    sample.push(((path.clone(), part), content.as_ref().map(|content| content.zxid)));
+                }
+            }
+        }
+        sample
+    }
+
+    pub(crate) fn take_dropped_missing(&mut self) -> HashSet<String> {
+        std::mem::take(&mut self.dropped_missing)
+    }
+
+    pub(crate) fn has_znode(&self, path: &str) -> bool {
+        self.znodes.contains_key(path)
     }
 
     /// Returns the entries to read next.
@@ -276,6 +313,9 @@ impl Cache {
             let is_replaced = old.entry != new.entry;
             if is_replaced {
                 self.changes.record((path.to_owned(), part), old.entry.clone(), new.entry.clone());
+            }
+            if matches!((&old.entry, &new.entry), (Some(Ok(None)), None)) {
+                self.dropped_missing.insert(path.to_owned());
             }
             // An equal list counts too, because it may name a child that `forget_deleted` has dropped.
             let is_read = new.state == ReadState::Current && old.state != ReadState::Current;

@@ -229,6 +229,17 @@ fn a_busy_subtree_gets_a_limited_share_of_a_round() {
 }
 
 #[test]
+fn successive_samples_visit_each_entry_once() {
+    let mut rig = CacheRig::shop(&whole_shop(), 9, 1);
+    for _ in 0..2 {
+        let samples = [(); 3].map(|()| rig.cache.next_sample(8));
+        assert_eq!(samples.each_ref().map(Vec::len), [8, 8, 4]);
+        let expected = rig.snapshot.0.iter().map(|(key, entry)| (key.clone(), entry.clone().unwrap().map(|content| content.zxid)));
+        assert_eq!(BTreeMap::from_iter(samples.concat()), expected.collect());
+    }
+}
+
+#[test]
 fn the_memory_limit_applies_until_the_znodes_shrink() {
     let mut rig = CacheRig::shop(&whole_shop(), 2, BYTES_MAX / 2);
     assert!(rig.snapshot.tree().is_err_and(|why| why.starts_with("/shop/1: the watched znodes need more than")));

@@ -6,3 +6,4 @@ pub mod batch;
 pub mod cache;
 pub mod report;
 pub mod snapshot;
+pub mod watch_check;

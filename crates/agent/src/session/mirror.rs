@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use paddock_client::event::Event;
 use paddock_client::session::{Session, SessionError};
-use paddock_znode_cache::batch;
 use paddock_znode_cache::cache::Cache;
+use paddock_znode_cache::{batch, watch_check};
 use parking_lot::Mutex;
 
 use crate::ensemble::{Ensemble, is_auth_failure};
@@ -31,6 +31,8 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 const BURST_PAUSE: Duration = Duration::from_millis(100);
 /// How often unreadable znodes are tried again.
 const ERROR_RETRY: Duration = Duration::from_secs(5);
+/// How often the server's watches are reconciled with the caches.
+const WATCH_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// The longest time between two reads of the roles. No watch reports that a holder has stopped renewing its lease.
 const ROLES_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const TOO_FAST: &str =
@@ -185,6 +187,7 @@ impl Mirror {
         let socket = session.socket();
         let mut lease = sync(session)?;
         let mut retry_at = Moment::now() + ERROR_RETRY;
+        let mut check_at = Moment::now() + WATCH_CHECK_INTERVAL;
         loop {
             if drain(wake_receiver) || feeds.is_empty() {
                 feeds.extend(self.subscriptions.lock()[feeds.len()..].iter().cloned().map(Feed::new));
@@ -197,6 +200,10 @@ impl Mirror {
             if Moment::now() >= retry_at {
                 retry_at = Moment::now() + ERROR_RETRY;
                 feeds.iter_mut().for_each(|feed| feed.is_changed |= feed.cache.forget_errors());
+            }
+            if Moment::now() >= check_at {
+                check_at = Moment::now() + WATCH_CHECK_INTERVAL;
+                check_watches(session, feeds)?;
             }
             take_events(session, feeds)?;
             let began = Moment::now();
@@ -237,6 +244,22 @@ fn take_events(session: &mut Session, feeds: &mut [Feed]) -> Result<(), SessionE
         feeds.iter_mut().for_each(|feed| feed.forget(&event, false));
     }
     Ok(())
+}
+
+/// A subscription that has lost an event reads all its znodes again, because an ACL change usually affects more than the sampled ones.
+fn check_watches(session: &mut Session, feeds: &mut [Feed]) -> Result<(), SessionError> {
+    let mut outdated = Vec::new();
+    for feed in feeds.iter_mut() {
+        outdated.push(watch_check::find_outdated(session, &mut feed.cache)?);
+    }
+    take_events(session, feeds)?;
+    for (feed, keys) in feeds.iter_mut().zip(outdated) {
+        if keys.iter().any(|(path, part)| feed.cache.is_current(path, *part)) {
+            feed.forget(&Event::Missed, false);
+        }
+    }
+    let roots = Vec::from_iter(feeds.iter().filter_map(|feed| feed.root.clone()));
+    watch_check::remove_unwanted(session, &mut Vec::from_iter(feeds.iter_mut().map(|feed| &mut feed.cache)), &roots)
 }
 
 /// Empties the wake-up socket. Returns whether a wake-up was pending.
