@@ -1,4 +1,5 @@
 """Plants failures in tests and stage scripts, and checks that the harness detects and explains them."""
+import math
 import os
 import pathlib
 import subprocess
@@ -6,7 +7,7 @@ import sys
 import textwrap
 
 import pytest
-from testkit import servers, stage, wait_for
+from testkit import orphans, servers, stage, wait_for
 
 PRELUDE = """
 import pathlib, threading, time
@@ -143,6 +144,13 @@ def test_a_run_kills_its_orphans_and_no_other_process(tmp_path):
     orphan = pathlib.Path("/proc", (tmp_path / "pid").read_text().strip(), "exe")
     wait_for(lambda: not orphan.exists(), "the orphan's exit")
     assert other.poll() is None
+
+
+def test_an_orphan_is_recognized_while_it_starts_a_program(tmp_path):
+    (tmp_path / "again").write_text("exec sh again")
+    process = servers.launch(["sh", "again"], tmp_path, tmp_path / "again.log")
+    for _ in range(2000):
+        assert orphans.VARIABLE.encode() in orphans.environment(pathlib.Path(f"/proc/{process.pid}"), math.inf)
 
 
 @pytest.mark.parametrize(("options", "quick", "passed"), [((), "true", 1), ((), "", 2), (("--long",), "", 3)])
