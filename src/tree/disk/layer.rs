@@ -6,7 +6,6 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use foldhash::HashMap;
 use paddock_engine::Batch;
 
 use super::cache::{CACHED_ZNODE_BYTES, DiskState, cached_bytes, is_pinned};
@@ -39,7 +38,7 @@ pub(super) struct Layer {
     /// Ids that were marked as changed, each once. Some may be deleted by now.
     changed: Vec<NodeId>,
     /// Deleted znodes that the storage engine still has. A path may have been recreated in the cache since.
-    deleted: HashMap<Box<str>, Tombstone>,
+    deleted: BTreeMap<Box<str>, Tombstone>,
     /// ACLs whose number of uses has changed, and whether they are new.
     acls: BTreeMap<AclId, bool>,
     /// Timeouts of new sessions; `None` for closed ones.
